@@ -38,7 +38,10 @@ fn main() -> Result<(), String> {
     println!("nodes  seeds  simulated s  CPU s  simulated s/core s  seeds/h/core  operations/core s  faults/core s");
     for nodes in [3, 5] {
         let began = cpu_seconds()?;
-        let (mut count, mut simulated, mut operations, mut faults) = (0.0, 0.0, 0.0, 0.0);
+        let mut count = 0.0;
+        let mut simulated = 0.0;
+        let mut operations = 0.0;
+        let mut faults = 0.0;
         for plan in seeds.clone().map(|seed| Preset::Mixed.draw(seed)).filter(|plan| plan.nodes == nodes) {
             let report = run(&plan, 0);
             if let Some(violation) = &report.violation {

@@ -67,7 +67,9 @@ pub fn main(args: &CorpusArgs) -> ExitCode {
 pub fn check(file: &Path, planted: bool) -> Result<(), CorpusError> {
     let (text, plan) = read(file)?;
     let goals = |label| text.lines().filter_map(|line| line.strip_prefix(label)).collect::<Vec<_>>();
-    let (mut counters, mut lines, bugs) = (goals("// Reaches: "), goals("// Logs: "), goals("// Bug: "));
+    let mut counters = goals("// Reaches: ");
+    let mut lines = goals("// Logs: ");
+    let bugs = goals("// Bug: ");
     if counters.is_empty() && lines.is_empty() {
         return Err(CorpusError::Invalid("it has no comment `// Reaches: NAME` or `// Logs: TEXT`".to_owned()));
     }
@@ -118,7 +120,8 @@ fn fails_with(file: &Path, bug: &str) -> bool {
 
 /// Tries the following seeds in a copy of the file. One that fails without a bug ends the search, and its copy stays.
 fn repin(file: &Path, args: &CorpusArgs) -> Result<(), CorpusError> {
-    let ((text, plan), copy) = (read(file)?, file.with_extension("candidate"));
+    let (text, plan) = read(file)?;
+    let copy = file.with_extension("candidate");
     let invalid = |error: std::io::Error| CorpusError::Invalid(error.to_string());
     let mut missed = Vec::new();
     for seed in (1..=args.repin).map(|step| plan.seed.wrapping_add(step)) {

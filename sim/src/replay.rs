@@ -24,7 +24,8 @@ pub fn describe<O: Display>(report: &RunReport<O>) -> String {
 
 /// The commands that replay a report's plan.
 fn reproduce<O>(report: &RunReport<O>) -> String {
-    let (binary, seed) = (binary(), report.seed);
+    let binary = binary();
+    let seed = report.seed;
     match target(report) {
         Some(target) => format!("{binary} replay {target}\nexplain:   {binary} explain {target}"),
         None if report.plan == RunPlan::draw(seed).with_canary() => format!("{binary} canary --seed {seed}"),

@@ -47,7 +47,8 @@ async fn cluster(config: fn(&str) -> NodeConfig) -> (Vec<Machine>, Vec<Node<SimP
     let names = (1..=NODES).map(|number| format!("n{number}"));
     let (machines, booting): (Vec<_>, Vec<_>) = names
         .map(|name| {
-            let (machine, config) = (world.machine(&name), config(&name));
+            let machine = world.machine(&name);
+            let config = config(&name);
             let booting = machine.boot(move |platform| boot(platform, config));
             (machine, booting)
         })
@@ -76,7 +77,9 @@ fn memory_growth(writes: u32) -> usize {
             SimRuntime::sleep(QUIET).await;
         }
         let grown = MEMORY.allocated().saturating_sub(settled);
-        machines.iter().for_each(|machine| machine.kill());
+        for machine in machines.iter() {
+            machine.kill();
+        }
         SimRuntime::sleep(Duration::from_secs(1)).await;
         grown
     })
@@ -85,7 +88,8 @@ fn memory_growth(writes: u32) -> usize {
 #[test]
 fn memory_does_not_grow_under_light_load() {
     let _serial = SERIAL.lock().unwrap_or_else(PoisonError::into_inner);
-    let (without, with) = (memory_growth(0), memory_growth(WRITES));
+    let without = memory_growth(0);
+    let with = memory_growth(WRITES);
     let per_second = without / QUIET.as_secs() as usize;
     assert!(per_second < BYTES_PER_SECOND_MAX, "a second without a write keeps {per_second} bytes");
     let per_write = with.saturating_sub(without) / WRITES as usize;
@@ -102,7 +106,9 @@ fn idle_cluster_writes_nothing_to_disk() {
         assert!(before.iter().all(|writes| *writes > 0), "a start writes: {before:?}");
         SimRuntime::sleep(IDLE).await;
         assert_eq!(written(), before);
-        machines.iter().for_each(|machine| machine.kill());
+        for machine in machines.iter() {
+            machine.kill();
+        }
         SimRuntime::sleep(Duration::from_secs(1)).await;
     });
 }

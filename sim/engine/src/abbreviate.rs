@@ -15,13 +15,15 @@ pub(crate) fn shorten(text: &str, chars_max: usize) -> String {
 /// Replaces a long run of one character, as in padded values, with the character and its count.
 pub(crate) fn collapse_runs(text: &str) -> String {
     const RUN_MIN: usize = 20;
-    let (mut collapsed, mut rest) = (String::new(), text);
+    let mut collapsed = String::new();
+    let mut rest = text;
     while let Some(one) = rest.chars().next() {
         let run = rest.chars().take_while(|other| *other == one).count();
         let (run_text, after) = rest.split_at(run * one.len_utf8());
-        match run < RUN_MIN {
-            true => collapsed.push_str(run_text),
-            false => collapsed.push_str(&format!("{one}×{run}")),
+        if run < RUN_MIN {
+            collapsed.push_str(run_text);
+        } else {
+            collapsed.push_str(&format!("{one}×{run}"));
         }
         rest = after;
     }

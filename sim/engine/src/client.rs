@@ -54,9 +54,16 @@ impl<S: Subject> Clone for ClientJournal<S> {
 
 impl<S: Subject> ClientJournal<S> {
     pub fn new(trace: Trace, in_flight: InFlightOps) -> Self {
-        let (forwarded, rejected, crashed, retried) = Default::default();
-        let (recorder, services) = (Mutex::default(), Mutex::default());
-        Self(Arc::new(JournalState { recorder, forwarded, rejected, crashed, retried, services, in_flight, trace }))
+        Self(Arc::new(JournalState {
+            recorder: Mutex::default(),
+            forwarded: AtomicU64::new(0),
+            rejected: AtomicU64::new(0),
+            crashed: AtomicU64::new(0),
+            retried: AtomicU64::new(0),
+            services: Mutex::default(),
+            in_flight,
+            trace,
+        }))
     }
 
     /// Records that a client sends an operation to `node`.
@@ -131,10 +138,20 @@ impl<S: Subject> SimClient<S> {
     /// A client of a run, with its own number.
     pub fn new(subject: S, seed: u64, number: u64, journal: ClientJournal<S>) -> Self {
         let stream = |label| SplitMix::labelled(seed, &format!("{label} {number}"));
-        let (rng, crash_rng, condition_rng) =
-            (stream("client"), stream("habits of client"), stream("conditions of client"));
-        let (serials, memory) = (Serials::new(number), S::Memory::default());
-        Self { subject, journal, rng, serials, crash_rng, crash_per_mille: 0, memory, condition_rng }
+        let rng = stream("client");
+        let crash_rng = stream("habits of client");
+        let condition_rng = stream("conditions of client");
+        let serials = Serials::new(number);
+        Self {
+            subject,
+            journal,
+            rng,
+            serials,
+            crash_rng,
+            crash_per_mille: 0,
+            memory: S::Memory::default(),
+            condition_rng,
+        }
     }
 
     /// Sets the share of operations in which the client crashes and continues under another id.
@@ -181,8 +198,11 @@ impl<S: Subject> SimClient<S> {
     pub async fn perform_final_ops(&mut self, processes: &[ProcessHandle]) {
         let running: Vec<_> = processes.iter().filter_map(|process| Some((process, process.1()?))).collect();
         // A member that joined after the liveness checks has had no client yet, but must respond to its peers' queries.
-        running.iter().for_each(|((machine, _), live)| drop(self.service(machine.node(), live)));
-        let (ops, first) = (self.subject.final_ops(&mut self.rng, &mut self.serials), self.node(running.len()));
+        for ((machine, _), live) in &running {
+            drop(self.service(machine.node(), live));
+        }
+        let ops = self.subject.final_ops(&mut self.rng, &mut self.serials);
+        let first = self.node(running.len());
         let performing = ops.into_iter().zip(running.iter().cycle().skip(first)).map(|(op, (process, live))| {
             let mut client =
                 Self::new(self.subject.clone(), self.rng.next(), self.serials.client, self.journal.clone());
@@ -233,9 +253,10 @@ impl<S: Subject> SimClient<S> {
             let _ = sender.send(S::ask(service, op).await);
         });
         let crashes = self.crash_rng.chance(self.crash_per_mille);
-        let timeout = match crashes {
-            true => Duration::from_micros(self.crash_rng.skewed(1, CRASH_WITHIN.as_micros() as u64)),
-            false => REQUEST_TIMEOUT,
+        let timeout = if crashes {
+            Duration::from_micros(self.crash_rng.skewed(1, CRASH_WITHIN.as_micros() as u64))
+        } else {
+            REQUEST_TIMEOUT
         };
         let outcome = match task {
             // No process listens there: the connection is refused.

@@ -112,13 +112,23 @@ pub fn missing(seeds: u64, stats: &Stats, own: &[(&str, u64)]) -> Vec<String> {
     let due = |of_a_thousand: u64| of_a_thousand * seeds / 1_000;
     let mut own = BTreeMap::from_iter(own.iter().copied());
     for (counts, general) in [(&stats.reached, &REACHED[..]), (&stats.disk, &DISKS), (&stats.net, &NET)] {
-        general.iter().for_each(|(what, least)| require(counts, what, due(own.remove(what).unwrap_or(*least))));
+        for (what, least) in general {
+            require(counts, what, due(own.remove(what).unwrap_or(*least)));
+        }
     }
-    own.into_iter().for_each(|(what, least)| require(&stats.reached, what, due(least)));
-    fault_classes().into_iter().for_each(|class| require(&stats.faults, class, due(50)));
-    mistakes().for_each(|class| require(&stats.faults, class, due(10)));
+    for (what, least) in own {
+        require(&stats.reached, what, due(least));
+    }
+    for class in fault_classes() {
+        require(&stats.faults, class, due(50));
+    }
+    for class in mistakes() {
+        require(&stats.faults, class, due(10));
+    }
     if seeds >= SEEDS_MIN_FOR_POINTS {
-        CRASH_POINTS.iter().for_each(|point| require(&stats.points, point.name, 1));
+        for point in &CRASH_POINTS {
+            require(&stats.points, point.name, 1);
+        }
     }
     require(&BTreeMap::from([("operations of unknown outcome", stats.unknown)]), "operations of unknown outcome", 100);
     missing

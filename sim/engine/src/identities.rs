@@ -398,7 +398,9 @@ mod tests {
     /// Machines 1, 2, … whose nodes have the ids 1, 2, ….
     fn of(machines: u32) -> Identities {
         let identities = Identities::default();
-        (1..=machines).for_each(|machine| identities.record_id(machine, u64::from(machine)).expect("new"));
+        for machine in 1..=machines {
+            identities.record_id(machine, u64::from(machine)).expect("new");
+        }
         identities
     }
 

@@ -80,9 +80,10 @@ fn viable_core(cluster: &SimCluster, plan: &RunPlan) -> Result<Core, &'static st
         let (node, _) = substitute.ok_or("cores that would have had a damaged member")?;
         std::mem::swap(node, member);
     }
-    let is_bootstrapped = match plan.setup.memory {
-        true => fault_model.identities().initial_members().is_some(),
-        false => core.members.iter().all(|node| has_cluster(*node)),
+    let is_bootstrapped = if plan.setup.memory {
+        fault_model.identities().initial_members().is_some()
+    } else {
+        core.members.iter().all(|node| has_cluster(*node))
     };
     if !is_bootstrapped {
         return Err("cores that were not bootstrapped");
@@ -92,11 +93,12 @@ fn viable_core(cluster: &SimCluster, plan: &RunPlan) -> Result<Core, &'static st
     if is_majority && !fault_model.identities().are_a_quorum(&core.members) {
         return Err("cores that were no quorum of the members");
     }
-    match plan.setup.memory
+    if plan.setup.memory
         && core.outsiders.iter().any(|(_, fault)| matches!(fault, PermanentFault::Dead | PermanentFault::Off))
     {
-        true => Err("cores whose outsiders would have lost their memory"),
-        false => Ok(core),
+        Err("cores whose outsiders would have lost their memory")
+    } else {
+        Ok(core)
     }
 }
 
@@ -184,7 +186,9 @@ pub async fn check_core<S: Subject>(
         }
     }
     monitor.reached("cores that served alone");
-    core.outsiders.iter().for_each(|(_, fault)| monitor.reached(fault.class()));
+    for (_, fault) in &core.outsiders {
+        monitor.reached(fault.class());
+    }
     Ok(())
 }
 
@@ -224,15 +228,17 @@ pub async fn check_all<S: Subject>(
         if failed.is_none() && full.is_none() {
             cluster.record_recovery();
             check_deadlines(cluster, plan, &healthy).await?;
-            return match plan.setup.loses_leader {
-                true => check_failover(cluster, client, plan, &healthy).await,
-                false => check_stable_leader(cluster, plan, &healthy).await,
+            return if plan.setup.loses_leader {
+                check_failover(cluster, client, plan, &healthy).await
+            } else {
+                check_stable_leader(cluster, plan, &healthy).await
             };
         }
         if check.is_expired() {
             return Err(match (failed, full) {
                 (Some(member), _) => {
-                    let (node, failures) = (member.machine.node(), member.machine.drive().failures());
+                    let node = member.machine.node();
+                    let failures = member.machine.drive().failures();
                     Violation::new(
                         STOPS_WHEN_DISK_FAILS,
                         format!("n{node} still runs after its disk failed: {failures:?}"),

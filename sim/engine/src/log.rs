@@ -84,7 +84,8 @@ impl<S: Subscriber> Layer<S> for RecordingLayer {
         };
         let node = TimeHandle::try_current().map(|_| madsim::plugin::node().to_string());
         let node = node.and_then(|node| node.parse().ok()).unwrap_or(0);
-        let (at, subject) = (global_now(), &*(line.message + &line.fields));
+        let at = global_now();
+        let subject = &*(line.message + &line.fields);
         // An application's lines matter more to its author than those of the library.
         let is_application = !event.metadata().target().starts_with("quorate");
         self.0.detail(Event { at, node, kind: "log", subject, numbers: [level, is_application.into()], payload: &[] });

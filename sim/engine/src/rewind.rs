@@ -81,7 +81,8 @@ fn in_parallel(plans: &[RunPlan], fails: &(impl Fn(&RunPlan) -> bool + Sync)) ->
 /// The two moments between which the violation became inevitable: those where the number of failing futures passes the
 /// midpoint between its first and last value. `None` if the number does not rise.
 pub fn decided(moments: &[Moment]) -> Option<(u64, u64)> {
-    let (first, last) = (moments.first()?, moments.last()?);
+    let first = moments.first()?;
+    let last = moments.last()?;
     let half = first.failed.midpoint(last.failed);
     let after = moments.iter().position(|moment| moment.failed > half).filter(|after| *after > 0)?;
     Some((moments[after - 1].at_ms, moments[after].at_ms))

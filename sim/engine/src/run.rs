@@ -147,7 +147,10 @@ impl<O: Display> RunReport<O> {
 fn run_into<S: Subject>(subject: &S, plan: &RunPlan, steps: Vec<Step>, trace: &Trace) -> RunReportOf<S> {
     let identities = Identities::default();
     let monitor = RunMonitor::new(identities.clone(), trace.clone(), Formatters::of::<S>());
-    let (subject, seed, run, observers) = (subject.clone(), plan.seed, plan.clone(), (monitor.clone(), trace.clone()));
+    let subject = subject.clone();
+    let seed = plan.seed;
+    let run = plan.clone();
+    let observers = (monitor.clone(), trace.clone());
     let caught = catch_unwind(AssertUnwindSafe(move || {
         in_simulation(seed, move || async move {
             let _lines = observers.1.is_recording().then(|| log::record(&observers.1));
@@ -161,9 +164,21 @@ fn run_into<S: Subject>(subject: &S, plan: &RunPlan, steps: Vec<Step>, trace: &T
         let (violation, violated_ns) = monitor.violation().unzip();
         let violation = violation.or_else(|| Some(Violation::new(NO_PANIC, text, vec![])));
         let stats = Stats::default();
-        let (hash, events, tail) = (trace.hash(), trace.events(), trace.tail());
-        let (plan, file, history) = (plan.clone(), None, Vec::new());
-        RunReport { seed, plan, file, hash, events, violation, violated_ns, history, stats, tail }
+        let hash = trace.hash();
+        let events = trace.events();
+        let tail = trace.tail();
+        RunReport {
+            seed,
+            plan: plan.clone(),
+            file: None,
+            hash,
+            events,
+            violation,
+            violated_ns,
+            history: Vec::new(),
+            stats,
+            tail,
+        }
     })
 }
 
@@ -182,7 +197,8 @@ async fn execute<S: Subject>(
     };
     let mut cluster = SimCluster::new(&plan, Box::new(machines), observers, trace.clone());
     if subject.costs().needs_meter() {
-        let (limits, reporter) = (subject.clone(), monitor.clone());
+        let limits = subject.clone();
+        let reporter = monitor.clone();
         meter::start(subject.costs(), move |violation| reporter.report(violation));
         cluster.limit_commands(Arc::new(move |call| limits.work_max(call)));
     }
@@ -263,7 +279,8 @@ async fn execute<S: Subject>(
     let history = journal.history();
     let mut log = monitor.run_log();
     let uptimes = |member: &SimMember| (format!("n{}", member.machine.node()), member.machine.uptimes());
-    (log.cluster.uptimes, log.cluster.recovered) = (cluster.members.iter().map(uptimes).collect(), recovered);
+    log.cluster.uptimes = cluster.members.iter().map(uptimes).collect();
+    log.cluster.recovered = recovered;
     log.cluster.has_late_failure = has_late_failure;
     let result = subject.check_run(&history, &log);
     if let Some(violation) = result.violation {
@@ -301,16 +318,24 @@ async fn execute<S: Subject>(
     for drive in cluster.drives() {
         let counters = drive.counters();
         add_disk(&mut stats.disk, &counters);
-        counters.points.iter().for_each(|(point, count)| *stats.points.entry(point).or_default() += count);
+        for (point, count) in &counters.points {
+            *stats.points.entry(point).or_default() += count;
+        }
     }
     add_net(&mut stats.net, &cluster.world.network().counters());
     cluster.shut_down().await;
     if monitor.violation().is_none() {
         let result = subject.epilogue(&cluster.world, &history, &log).await;
-        result.violation.into_iter().for_each(|violation| monitor.report(violation));
-        result.reached.into_iter().for_each(|(what, count)| *stats.reached.entry(what).or_default() += count);
+        if let Some(violation) = result.violation {
+            monitor.report(violation);
+        }
+        for (what, count) in result.reached {
+            *stats.reached.entry(what).or_default() += count;
+        }
     }
-    let (hash, events, tail) = (trace.hash(), trace.events(), trace.tail());
+    let hash = trace.hash();
+    let events = trace.events();
+    let tail = trace.tail();
     let (violation, violated_ns) = monitor.violation().unzip();
     let history: OpHistory<S> = if violation.is_some() || trace.is_recording() { history } else { Vec::new() };
     RunReport { seed: plan.seed, plan, file: None, hash, events, violation, violated_ns, history, stats, tail }

@@ -199,7 +199,8 @@ impl<S: Subject> ScenarioRunner<'_, S> {
     }
 
     async fn is(&self, node: u32, state: NodeState) -> bool {
-        let (live, leader) = (self.member(node).live(), self.cluster.leader());
+        let live = self.member(node).live();
+        let leader = self.cluster.leader();
         let ended = |cause| self.exits.get(&node) == Some(&cause);
         match state {
             NodeState::Leads => leader == Some(index(node)),
@@ -312,7 +313,8 @@ impl<S: Subject> ScenarioRunner<'_, S> {
 
     /// `None` if the node is down.
     async fn succeeds(&mut self, node: u32, op: S::Op) -> Option<bool> {
-        let (process, live) = (self.member(node).process(), self.member(node).live()?);
+        let process = self.member(node).process();
+        let live = self.member(node).live()?;
         Some(S::fate(&self.client.perform(&process, &live, op).await) == OpStatus::Done)
     }
 }

@@ -155,7 +155,9 @@ fn without_part(plan: &RunPlan, one_in: u64, number: u64) -> RunPlan {
 fn ended_at(plan: &RunPlan, by_ms: u64) -> RunPlan {
     let mut plan = RunPlan { heal_ms: plan.heal_ms.min(by_ms + 1), ..plan.clone() };
     plan.faults.retain(|fault| fault.at_ms <= by_ms);
-    plan.faults.iter_mut().for_each(|fault| fault.for_ms = fault.for_ms.min(plan.heal_ms - fault.at_ms));
+    for fault in &mut plan.faults {
+        fault.for_ms = fault.for_ms.min(plan.heal_ms - fault.at_ms);
+    }
     plan.workload.bursts_ms.retain(|at_ms| *at_ms <= by_ms);
     plan
 }
@@ -188,9 +190,14 @@ fn sooner(plan: &RunPlan) -> Vec<RunPlan> {
     let faults = plan.faults.iter().map(|fault| fault.at_ms).filter(|at_ms| *at_ms > 0);
     let first = faults.chain(plan.workload.bursts_ms.iter().copied()).fold(plan.heal_ms, u64::min);
     let moved = smaller(first, SETTLED_MS).into_iter().take(2).map(|begins| {
-        let (mut plan, by) = (plan.clone(), first - begins);
-        plan.faults.iter_mut().filter(|fault| fault.at_ms > 0).for_each(|fault| fault.at_ms -= by);
-        plan.workload.bursts_ms.iter_mut().for_each(|at_ms| *at_ms -= by);
+        let mut plan = plan.clone();
+        let by = first - begins;
+        for fault in plan.faults.iter_mut().filter(|fault| fault.at_ms > 0) {
+            fault.at_ms -= by;
+        }
+        for at_ms in &mut plan.workload.bursts_ms {
+            *at_ms -= by;
+        }
         plan.heal_ms -= by;
         plan
     });
@@ -347,7 +354,8 @@ impl Shrinker {
             self.passes.pop_front();
             if self.passes.is_empty() {
                 if self.reseeded && !self.changed {
-                    (self.candidates, self.next) = (vec![], 0);
+                    self.candidates = vec![];
+                    self.next = 0;
                     return;
                 }
                 self.reseeded = !self.changed;
@@ -417,8 +425,11 @@ pub fn shrink_plan<C: PartialEq + Send + Sync>(
     mut progress: impl FnMut(u64, &RunPlan),
 ) -> Option<ShrunkPlan<C>> {
     let Failure { class, by_ms } = check(plan)?;
-    let (mut spent, mut shrinker) = (1, Shrinker::new(plan.clone()));
-    by_ms.into_iter().for_each(|by_ms| shrinker.cut(by_ms));
+    let mut spent = 1;
+    let mut shrinker = Shrinker::new(plan.clone());
+    if let Some(by_ms) = by_ms {
+        shrinker.cut(by_ms);
+    }
     while spent < runs && !shrinker.upcoming().is_empty() {
         let left = usize::try_from(runs - spent).unwrap_or(usize::MAX);
         let batch = &shrinker.upcoming()[..jobs.max(1).min(left).min(shrinker.upcoming().len())];
@@ -434,7 +445,9 @@ pub fn shrink_plan<C: PartialEq + Send + Sync>(
         if let Some(failure) = failures.into_iter().flatten().next() {
             spent += 1;
             shrinker.accept();
-            failure.by_ms.into_iter().for_each(|by_ms| shrinker.cut(by_ms));
+            if let Some(by_ms) = failure.by_ms {
+                shrinker.cut(by_ms);
+            }
             progress(spent, shrinker.best());
         }
     }
@@ -527,7 +540,8 @@ mod tests {
     #[test]
     fn other_seeds_are_tried_when_shrinking_stalls() {
         let plan = bad_plan();
-        let (seed, faults) = (plan.seed, plan.faults.len());
+        let seed = plan.seed;
+        let faults = plan.faults.len();
         let flaky = |plan: &RunPlan| {
             let lucky = plan.faults.len() == faults || (plan.seed != seed && plan.faults.len() >= 3);
             check(plan).filter(|_| lucky)
@@ -540,11 +554,11 @@ mod tests {
     #[test]
     fn nodes_named_by_a_fault_are_kept() {
         let mut plan = bad_plan();
-        plan.faults.iter_mut().for_each(|fault| {
+        for fault in &mut plan.faults {
             if fault.kind == FaultSpec::IsolateLeader {
                 fault.kind = FaultSpec::Kill(Victim::Node(5));
             }
-        });
+        }
         let kills = |plan: &RunPlan| {
             let kills = plan.faults.iter().any(|fault| fault.kind == FaultSpec::Kill(Victim::Node(5)));
             kills.then_some(Failure { class: PROPERTY, by_ms: None })

@@ -23,7 +23,8 @@ pub struct Event<'a> {
 
 impl fmt::Display for Event<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (seconds, nanos) = (self.at / 1_000_000_000, self.at % 1_000_000_000);
+        let seconds = self.at / 1_000_000_000;
+        let nanos = self.at % 1_000_000_000;
         let [a, b] = self.numbers;
         write!(f, "{seconds:>5}.{nanos:09} n{} {} {} {a} {b}", self.node, self.kind, self.subject)
     }
@@ -173,7 +174,9 @@ pub(crate) fn fold_bytes(hash: u64, bytes: &[u8]) -> u64 {
         let mut lanes = [0, 1, 2, 3].map(|lane| fold(hash, lane));
         for block in blocks {
             let (words, _) = block.as_chunks::<8>();
-            lanes.iter_mut().zip(words).for_each(|(lane, word)| *lane = fold(*lane, u64::from_le_bytes(*word)));
+            for (lane, word) in lanes.iter_mut().zip(words) {
+                *lane = fold(*lane, u64::from_le_bytes(*word));
+            }
         }
         hash = lanes.into_iter().fold(hash, fold);
     }
@@ -228,7 +231,9 @@ mod tests {
         }
         for (a, b) in [(0, 8), (0, 16), (0, 32), (8, 40), (64, 184), (160, 192)] {
             let mut swapped = payload.clone();
-            (0..8).for_each(|byte| swapped.swap(a + byte, b + byte));
+            for byte in 0..8 {
+                swapped.swap(a + byte, b + byte);
+            }
             hashes.push(hash(&[(1, 1, &swapped)]));
         }
         let many = hashes.len();
@@ -250,7 +255,8 @@ mod tests {
 
     #[test]
     fn recording_keeps_events_and_has_the_same_hash() {
-        let (plain, recording) = (Trace::new(0), Trace::recording());
+        let plain = Trace::new(0);
+        let recording = Trace::recording();
         let event = Event { at: 7, node: 1, kind: "test", subject: "it", numbers: [1, 2], payload: b"p" };
         for trace in [&plain, &recording] {
             trace.event(event);

@@ -53,10 +53,14 @@ impl TestRun {
 
     /// Appends an entry that leads to [`state`](Self::state).
     pub(crate) fn append(&mut self, command: Command) -> &mut Entry {
-        let mut observed = Observed::default();
-        (observed.revision, observed.compacted) = (self.state.mvcc.revision, self.state.mvcc.compacted);
-        observed.used_bytes = self.state.used_bytes();
-        let (index, Context { time, version, .. }) = (self.log.len() as u64 + 1, self.context);
+        let observed = Observed {
+            revision: self.state.mvcc.revision,
+            compacted: self.state.mvcc.compacted,
+            used_bytes: self.state.used_bytes(),
+            ..Observed::default()
+        };
+        let index = self.log.len() as u64 + 1;
+        let Context { time, version, .. } = self.context;
         let applied_ns = self.step();
         self.log.push(Entry { index, term: 1, time, version, applied_ns, command, observed });
         self.log.last_mut().unwrap()
@@ -91,7 +95,8 @@ impl TestRun {
 
     /// Starts a call at an up-to-date node, and returns its index. Its outcome is unknown until it is completed.
     pub(crate) fn start(&mut self, request: Request) -> usize {
-        let (operation, sent_ns) = (self.calls.len(), self.step());
+        let operation = self.calls.len();
+        let sent_ns = self.step();
         self.calls.push(Call {
             operation,
             request,
@@ -113,7 +118,8 @@ impl TestRun {
     pub(crate) fn complete(&mut self, index: usize, outcome: Outcome) -> &mut Call {
         let completed_ns = self.step();
         let call = &mut self.calls[index];
-        (call.outcome, call.completed_ns) = (outcome, completed_ns);
+        call.outcome = outcome;
+        call.completed_ns = completed_ns;
         call
     }
 

@@ -8,7 +8,8 @@ use std::sync::Arc;
 pub(crate) const SECTOR_BYTES: usize = 512;
 
 fn mix(a: u64, b: u64) -> u128 {
-    let (mut low, mut high) = (a ^ 0x9e37_79b9_7f4a_7c15, b ^ 0xc2b2_ae3d_27d4_eb4f);
+    let mut low = a ^ 0x9e37_79b9_7f4a_7c15;
+    let mut high = b ^ 0xc2b2_ae3d_27d4_eb4f;
     for _ in 0..2 {
         low = (low ^ high.rotate_left(23)).wrapping_mul(0xff51_afd7_ed55_8ccd);
         high = (high ^ low.rotate_left(31)).wrapping_mul(0xc4ce_b9fe_1a85_ec53);
@@ -98,7 +99,8 @@ impl SparseFile {
 
     /// Returns the sectors that were written.
     pub(crate) fn write(&mut self, offset: u64, data: &[u8]) -> Vec<usize> {
-        let (mut done, mut written) = (0, Vec::new());
+        let mut done = 0;
+        let mut written = Vec::new();
         while done < data.len() {
             let (at, within) = split(offset + done as u64);
             let take = (SECTOR_BYTES - within).min(data.len() - done);

@@ -85,7 +85,8 @@ impl RecordingDisk {
     pub(crate) fn kill(&self) -> Self {
         let mut state = self.lock();
         state.process += 1;
-        (state.kill_after, state.fail_sync) = (None, None);
+        state.kill_after = None;
+        state.fail_sync = None;
         state.locked.clear();
         let held = state.held.take();
         let process = state.process;
@@ -153,7 +154,9 @@ impl RecordingDisk {
     /// Runs the held workers in reverse order: no worker may rely on another being faster.
     pub(crate) fn release(&self) {
         let held = self.lock().held.take();
-        held.into_iter().flatten().rev().for_each(|worker| worker.run());
+        for worker in held.into_iter().flatten().rev() {
+            worker.run();
+        }
     }
 
     fn has_bug(&self, bug: PlantedBug) -> bool {
@@ -361,7 +364,9 @@ impl Disk for RecordingDisk {
         self.change(
             || format!("{}: make directory", dir.display()),
             |state| {
-                dir.ancestors().filter(|dir| dir.parent().is_some()).for_each(|dir| state.medium.make_dir(dir));
+                for dir in dir.ancestors().filter(|dir| dir.parent().is_some()) {
+                    state.medium.make_dir(dir);
+                }
                 Ok(())
             },
         )
@@ -380,7 +385,8 @@ impl Disk for RecordingDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let ((dir, from), (_, to)) = (parts(from)?, parts(to)?);
+        let (dir, from) = parts(from)?;
+        let (_, to) = parts(to)?;
         self.change(
             || format!("{from}: rename to {to}"),
             |state| {

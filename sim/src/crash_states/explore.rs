@@ -87,7 +87,9 @@ pub(super) async fn explore(
     let mut applied = 0;
     let mut checked = BTreeSet::new();
     for (number, point) in recording.points.iter().enumerate() {
-        recording.marks[applied..point.marks].iter().for_each(|mark| model.mark(mark));
+        for mark in recording.marks[applied..point.marks].iter() {
+            model.mark(mark);
+        }
         if applied != point.marks {
             checked.clear();
             applied = point.marks;
@@ -111,7 +113,8 @@ fn states(
     rng: &mut SplitMix,
     known: &BTreeMap<u128, RecoveryResult>,
 ) -> (u64, bool, BTreeMap<u128, Option<CrashImage>>) {
-    let (mut built, mut found) = (0, BTreeMap::new());
+    let mut built = 0;
+    let mut found = BTreeMap::new();
     let mut each = |image: CrashImage| {
         built += 1;
         let key = image.key();

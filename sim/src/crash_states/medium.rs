@@ -86,7 +86,9 @@ impl CachedInode {
 
     fn sync_failed(&mut self) {
         self.lens.dirty = false;
-        self.sectors.values_mut().for_each(|versions| versions.dirty = false);
+        for versions in self.sectors.values_mut() {
+            versions.dirty = false;
+        }
     }
 }
 
@@ -183,12 +185,16 @@ impl CrashMedium {
 
     /// The same as [`CrashMedium::sync_failed`], for directory entries.
     pub(crate) fn sync_dir_failed(&mut self, dir: &Path) {
-        self.dirs.get_mut(dir).into_iter().flat_map(BTreeMap::values_mut).for_each(|versions| versions.dirty = false);
+        for versions in self.dirs.get_mut(dir).into_iter().flat_map(BTreeMap::values_mut) {
+            versions.dirty = false;
+        }
     }
 
     pub(crate) fn sync_dir(&mut self, dir: &Path) -> bool {
         let Some(entries) = self.dirs.get_mut(dir) else { return false };
-        entries.values_mut().for_each(Unflushed::flush);
+        for unflushed in entries.values_mut() {
+            unflushed.flush();
+        }
         entries.retain(|_, versions| versions.list[..] != [None]);
         true
     }
@@ -245,7 +251,8 @@ fn distinct<T: Clone, K: Ord>(list: &[T], key: impl Fn(&T) -> K) -> Vec<T> {
 /// The possible contents of a sector whose newest write is torn.
 fn torn(versions: &[SectorRef], options: &[SectorRef]) -> Vec<SectorRef> {
     let [.., before, newest] = versions else { return Vec::new() };
-    let (before, newest) = (bytes_of(before), bytes_of(newest));
+    let before = bytes_of(before);
+    let newest = bytes_of(newest);
     let mut seen: BTreeSet<u128> = options.iter().map(hash_of).collect();
     let cuts = std::iter::once(1).chain((TEAR_BYTES..SECTOR_BYTES).step_by(TEAR_BYTES));
     let torn = cuts.filter_map(|cut| {
@@ -313,7 +320,9 @@ impl CrashChoices<'_> {
             for (at, choice) in self.all.iter().enumerate() {
                 // Torn sectors are tried while the pick is 0, so that each combination of the others occurs once.
                 if picks[at] == 0 {
-                    (0..choice.torn.len()).for_each(|variant| each(self.build(&picks, Some((at, variant)))));
+                    for variant in 0..choice.torn.len() {
+                        each(self.build(&picks, Some((at, variant))));
+                    }
                 }
             }
             let Some(at) = (0..picks.len()).find(|at| picks[*at] < self.all[*at].newest()) else { return };
@@ -414,7 +423,8 @@ mod tests {
     use super::*;
 
     fn images(medium: &CrashMedium) -> Vec<CrashImage> {
-        let (mut all, mut keys) = (Vec::new(), BTreeSet::new());
+        let mut all = Vec::new();
+        let mut keys = BTreeSet::new();
         let choices = medium.choices();
         choices.each(&mut |image| {
             assert!(keys.insert(image.key()), "every combination comes once and is another image");

@@ -71,10 +71,14 @@ fn push(log: &mut LogContent, record: &Record) {
 pub(crate) fn apply_entry(state: &mut StoreContent, entry: &Entry) {
     match &entry.payload {
         Payload::Blank => {}
-        Payload::Command(command) => changes(&command.bytes).for_each(|(key, value)| match value {
-            Some(value) => drop(state.pairs.insert(key, value)),
-            None => drop(state.pairs.remove(&key)),
-        }),
+        Payload::Command(command) => {
+            for (key, value) in changes(&command.bytes) {
+                match value {
+                    Some(value) => drop(state.pairs.insert(key, value)),
+                    None => drop(state.pairs.remove(&key)),
+                }
+            }
+        }
         Payload::Membership(membership) => {
             state.membership.log_id = Some(entry.log_id);
             state.membership.membership = membership.clone();
@@ -149,7 +153,9 @@ impl DurabilityModel {
     /// The log with everything that was pushed so far.
     pub(crate) fn log(&self) -> LogContent {
         let mut log = self.base.clone();
-        self.records.iter().for_each(|record| push(&mut log, record));
+        for record in self.records.iter() {
+            push(&mut log, record);
+        }
         log
     }
 
@@ -175,7 +181,8 @@ impl DurabilityModel {
                         continue;
                     }
                     log.entries.clear();
-                    (log.purged, log.last) = (Some(applied), Some(applied));
+                    log.purged = Some(applied);
+                    log.last = Some(applied);
                 }
                 if log.purged.is_none_or(|purged| state.applied.is_some_and(|a| a.index >= purged.index)) {
                     allowed.push((log, Some(state.clone())));

@@ -187,8 +187,7 @@ impl NodeStorage {
             }
             _ => OpenFailure::new(error),
         })?;
-        let (identity, boot_epoch) = (opened.identity, opened.boot_epoch);
-        Ok(Self { log: opened.store, store, jobs, identity, boot_epoch, bootstrap })
+        Ok(Self { log: opened.store, store, jobs, identity: opened.identity, boot_epoch: opened.boot_epoch, bootstrap })
     }
 
     /// The current content of the storage.
@@ -208,8 +207,13 @@ impl NodeStorage {
             entries: entries.iter().map(entry_from).collect(),
         };
         let store = self.store.as_ref().map(store_state).transpose()?;
-        let (identity, boot_epoch) = (self.identity, self.boot_epoch);
-        Ok(RecoveredState { identity, boot_epoch, log, store, bootstrap: self.bootstrap.clone() })
+        Ok(RecoveredState {
+            identity: self.identity,
+            boot_epoch: self.boot_epoch,
+            log,
+            store,
+            bootstrap: self.bootstrap.clone(),
+        })
     }
 
     pub(crate) async fn append(&self, entries: Vec<Entry>) -> io::Result<()> {

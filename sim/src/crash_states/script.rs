@@ -161,7 +161,8 @@ pub(crate) async fn record(history: &CrashHistory, bug: Option<PlantedBug>) -> R
     for step in history.steps {
         driver.step(step).await.map_err(|e| format!("{step:?}: {e}"))?;
     }
-    let (points, operations) = (disk.take_points(), disk.operations() - before);
+    let points = disk.take_points();
+    let operations = disk.operations() - before;
     // Seals the last batch in the image that will be corrupted.
     driver.step(&ScriptStep::Idle).await.map_err(|e| e.to_string())?;
     driver.disk.kill();
@@ -239,7 +240,9 @@ impl ScriptDriver {
     async fn step(&mut self, step: &ScriptStep) -> io::Result<()> {
         if let Some((task, done)) = self.log_step(step)? {
             with_timeout(task).await?;
-            done.into_iter().for_each(|mark| self.mark(mark));
+            for mark in done {
+                self.mark(mark);
+            }
             return Ok(());
         }
         match *step {
@@ -247,7 +250,9 @@ impl ScriptDriver {
             ScriptStep::Snapshot => {
                 let (task, done) = self.snapshot()?;
                 with_timeout(task).await?;
-                done.into_iter().for_each(|mark| self.mark(mark));
+                for mark in done {
+                    self.mark(mark);
+                }
                 Ok(())
             }
             ScriptStep::Install(term, index) => {
@@ -256,7 +261,9 @@ impl ScriptDriver {
                     entries[0] = upgrade(term, 0);
                 }
                 let mut state = StoreContent::default();
-                entries.iter().for_each(|entry| apply_entry(&mut state, entry));
+                for entry in entries.iter() {
+                    apply_entry(&mut state, entry);
+                }
                 self.applied = state.clone();
                 self.mark(ScriptMark::StoreStarted { state, installed: true });
                 with_timeout(self.storage()?.install(entries, false)).await?;
@@ -311,7 +318,9 @@ impl ScriptDriver {
         let mut new = self.model.log().entries;
         let applied = self.applied.applied.map(|id| id.index);
         new.retain(|entry| Some(entry.log_id.index) > applied && entry.log_id.index <= up_to);
-        new.iter().for_each(|entry| apply_entry(&mut self.applied, entry));
+        for entry in new.iter() {
+            apply_entry(&mut self.applied, entry);
+        }
         let storage = self.storage()?.clone();
         Ok(async move { storage.apply(new).await })
     }
@@ -349,7 +358,9 @@ impl ScriptDriver {
         }
         let tasks = Arc::new(Mutex::new(tasks));
         let reported = Arc::new(Mutex::new(Vec::new()));
-        let (marks, waiting, sink) = (self.marks.clone(), tasks.clone(), reported.clone());
+        let marks = self.marks.clone();
+        let waiting = tasks.clone();
+        let sink = reported.clone();
         self.disk.set_hook(Arc::new(move || {
             let Ok(mut tasks) = waiting.try_lock() else { return };
             tasks.retain_mut(|(task, done)| {
@@ -363,7 +374,9 @@ impl ScriptDriver {
         }));
         self.disk.release();
         self.disk.set_hook(Arc::new(|| {}));
-        lock(&reported).iter().for_each(|mark| self.model.mark(mark));
+        for mark in lock(&reported).iter() {
+            self.model.mark(mark);
+        }
         let left = lock(&tasks).len();
         if left == 0 { Ok(()) } else { Err(io::Error::other("a step that ran together with others does not finish")) }
     }

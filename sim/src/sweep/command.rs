@@ -128,7 +128,8 @@ fn run(args: &SweepArgs) -> Result<ExitCode, SweepError> {
 /// Describes which seeds ran.
 fn covered(config: &SweepConfig, all: u64, summary: &SweepSummary) -> String {
     let shard = if config.shard == Shard::ALL { String::new() } else { format!(" shard {}", config.shard) };
-    let (start, end) = (config.seeds.start, config.seeds.end);
+    let start = config.seeds.start;
+    let end = config.seeds.end;
     if summary.seeds == all {
         return format!("ran: {start}..{end}{shard}");
     }

@@ -82,8 +82,10 @@ pub fn sweep(seeds: Range<u64>, jobs: u64, each: impl FnMut(&Report, u64)) -> Sw
 #[expect(clippy::disallowed_methods, reason = "a sweep is outside of every run: it may read the clock")]
 pub fn run_sweep(config: &SweepConfig, mut each: impl FnMut(&Report, u64)) -> SweepSummary {
     let started = Instant::now();
-    let (first, step) = (config.shard.first(config.seeds.start), config.shard.of);
-    let (next, stop) = (AtomicU64::new(0), AtomicBool::new(false));
+    let first = config.shard.first(config.seeds.start);
+    let step = config.shard.of;
+    let next = AtomicU64::new(0);
+    let stop = AtomicBool::new(false);
     let take = || {
         let late = config.time_max.is_some_and(|most| started.elapsed() >= most);
         if late || stop.load(Ordering::Acquire) {
@@ -98,7 +100,9 @@ pub fn run_sweep(config: &SweepConfig, mut each: impl FnMut(&Report, u64)) -> Sw
     std::thread::scope(|scope| {
         let (sender, reports) = mpsc::channel();
         for _ in 0..config.jobs.max(1) {
-            let (sender, take, stop) = (sender.clone(), &take, &stop);
+            let sender = sender.clone();
+            let take = &take;
+            let stop = &stop;
             scope.spawn(move || {
                 while let Some(seed) = take() {
                     let report = run(&config.api.draw(seed), 0);

@@ -76,8 +76,11 @@ impl SweepRecord {
         let part = SeedRange { seeds: seeds.start..summary.end, shard };
         let failures = summary.failures.iter().filter_map(|report| {
             let violation = report.violation.as_ref()?;
-            let (property, explanation) = (violation.property.to_owned(), violation.explanation.clone());
-            Some(SeedFailure { seed: report.seed, property, explanation })
+            Some(SeedFailure {
+                seed: report.seed,
+                property: violation.property.to_owned(),
+                explanation: violation.explanation.clone(),
+            })
         });
         let mut failures: Vec<SeedFailure> = failures.collect();
         failures.sort_by_key(|failure| failure.seed);
@@ -210,7 +213,8 @@ fn seed_range(value: &Value) -> Result<SeedRange, SweepError> {
     let fields = fields(value)?;
     let seeds = fields.get("seeds", "two ascending numbers", |value| {
         let [start, end] = value.as_array()?.as_slice() else { return None };
-        let (start, end) = (start.as_u64()?, end.as_u64()?);
+        let start = start.as_u64()?;
+        let end = end.as_u64()?;
         (start < end).then_some(start..end)
     })?;
     let shard = fields.text("shard")?.parse().map_err(|e| SweepError(format!("its \"shard\": {e}")))?;
@@ -243,7 +247,8 @@ pub fn merge(records: Vec<(String, SweepRecord)>) -> Result<MergedSweep, SweepEr
     for (name, record) in records {
         let of = |r: &SweepRecord| format!("version {} (seed 0 hashes to {:016x})", r.version, r.fingerprint);
         if (&record.version, record.fingerprint) != (&sum.version, sum.fingerprint) {
-            let (one, other) = (of(&sum), of(&record));
+            let one = of(&sum);
+            let other = of(&record);
             return Err(SweepError(format!(
                 "{first} is from {one}, {name} from {other}: merge sweeps of the same code"
             )));
@@ -293,9 +298,12 @@ fn joined(mut parts: Vec<SeedRange>) -> Vec<SeedRange> {
             None => ranges.push(vec![part]),
         }
     }
-    let whole = |range: Vec<SeedRange>| match range.len() as u64 == range[0].shard.of {
-        true => vec![SeedRange { seeds: range[0].seeds.clone(), shard: Shard::ALL }],
-        false => range,
+    let whole = |range: Vec<SeedRange>| {
+        if range.len() as u64 == range[0].shard.of {
+            vec![SeedRange { seeds: range[0].seeds.clone(), shard: Shard::ALL }]
+        } else {
+            range
+        }
     };
     let mut joined: Vec<SeedRange> = Vec::new();
     for part in ranges.into_iter().flat_map(whole) {

@@ -41,9 +41,10 @@ impl FromStr for Shard {
     fn from_str(text: &str) -> Result<Self, String> {
         let parsed = text.split_once('/').and_then(|(index, of)| Some((index.parse().ok()?, of.parse().ok()?)));
         let (index, of) = parsed.ok_or_else(|| "write it as I/N, for example 0/4".to_owned())?;
-        match index < of && of <= u64::from(u32::MAX) {
-            true => Ok(Self { index, of }),
-            false => Err(format!("shards of {of} are numbered from 0 to {}", u64::saturating_sub(of, 1))),
+        if index < of && of <= u64::from(u32::MAX) {
+            Ok(Self { index, of })
+        } else {
+            Err(format!("shards of {of} are numbered from 0 to {}", u64::saturating_sub(of, 1)))
         }
     }
 }

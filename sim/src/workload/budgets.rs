@@ -49,7 +49,8 @@ const TICK_ROWS: u64 = BUDGET.rows / 2;
 
 pub(super) fn costs() -> Costs {
     let mut costs = Costs::default().with_row_price(ROW_PRICE);
-    (costs.consensus_poll_max, costs.host_poll_max) = (rows(CONSENSUS_POLL_ROWS), rows(HOST_POLL_ROWS));
+    costs.consensus_poll_max = rows(CONSENSUS_POLL_ROWS);
+    costs.host_poll_max = rows(HOST_POLL_ROWS);
     costs.request_bytes_max = Some(REQUEST_BYTES);
     // A known gap: no budget counts deleted keys that a scan skips before the next commit. Compaction must
     // skip none.

@@ -73,7 +73,8 @@ impl ServerSubject {
 
     /// Draws an operation without a client's memory.
     fn draw_with<T>(&self, rng: &mut SplitMix, serials: &mut Serials, draw: impl FnOnce(&mut Draw<'_>) -> T) -> T {
-        let (memory, workload) = (&Memory::default(), &self.0.plan.workload);
+        let memory = &Memory::default();
+        let workload = &self.0.plan.workload;
         draw(&mut Draw::new(&self.0.features, workload, memory, rng, (serials.client, serials.take())))
     }
 }
@@ -126,7 +127,9 @@ impl Subject for ServerSubject {
     }
 
     fn remember(&self, memory: &mut Memory, op: &Op, _outcome: &OpResult) {
-        op.log.calls().iter().for_each(|call| memory.remember(call));
+        for call in op.log.calls().iter() {
+            memory.remember(call);
+        }
     }
 
     fn again(&self, op: Op, _workload: &Workload, _serials: &mut Serials) -> Op {
@@ -201,9 +204,10 @@ impl Subject for ServerSubject {
     }
 
     async fn epilogue(&self, world: &World, history: &[Operation<Op, OpResult>], log: &RunLog) -> CheckResult {
-        match self.0.features.has(Feature::Backups) {
-            true => restore::check(&self.0, world, &calls_of(history), log).await,
-            false => CheckResult::default(),
+        if self.0.features.has(Feature::Backups) {
+            restore::check(&self.0, world, &calls_of(history), log).await
+        } else {
+            CheckResult::default()
         }
     }
 }
@@ -212,8 +216,12 @@ impl Setup {
     /// Judges calls by the model. See [`log::decode`] for `restored`.
     fn check(&self, mut calls: Vec<Call>, raft: Raft, log: &RunLog, restored: Option<u64>) -> CheckResult {
         let environment = Environment { raft, ..options::environment(self, calls.iter().map(|call| call.node)) };
-        calls.iter_mut().for_each(|call| environment.node(call.node).fill_in(&mut call.request));
-        calls.iter_mut().for_each(|call| call.is_after_faults &= !log.cluster.has_late_failure);
+        for call in calls.iter_mut() {
+            environment.node(call.node).fill_in(&mut call.request);
+        }
+        for call in calls.iter_mut() {
+            call.is_after_faults &= !log.cluster.has_late_failure;
+        }
         let mut coverage = Coverage::default();
         let checked =
             log::decode(log, restored).and_then(|log| model::rules::check(&log, &calls, &environment, &mut coverage));

@@ -56,10 +56,12 @@ impl Op {
         // The client has given up on a call that is still in flight.
         let completed = || calls.iter().filter(|call| call.completed_ns != u64::MAX);
         let has = |outcome: Outcome| completed().any(|call| call.outcome == outcome);
-        let status = match () {
-            () if completed().any(is_unknown_write) => OpStatus::Unknown,
-            () if has(Outcome::Unknown) || has(Outcome::NotApplied) || has(Outcome::DiskFull) => OpStatus::NotApplied,
-            () => OpStatus::Done,
+        let status = if completed().any(is_unknown_write) {
+            OpStatus::Unknown
+        } else if has(Outcome::Unknown) || has(Outcome::NotApplied) || has(Outcome::DiskFull) {
+            OpStatus::NotApplied
+        } else {
+            OpStatus::Done
         };
         let text = abbreviated(&calls.iter().map(|call| &call.outcome).collect::<Vec<_>>());
         let is_granted = calls.iter().any(|call| matches!(call.response(), Some(Response::Cluster(_))));

@@ -41,10 +41,12 @@ pub(super) fn of_node(setup: &Setup, node: u64) -> (Limits, StoreOptions) {
     let mut options = StoreOptions { request_bytes_max: REQUEST_BYTES_MAX, ..StoreOptions::default() };
     if setup.features.has(Feature::Options) {
         let rng = &mut SplitMix::labelled(setup.plan.seed ^ node, "node options");
-        (limits, options) = (draw_limits(&setup.plan.workload, limits, rng), draw_options(setup, rng));
+        limits = draw_limits(&setup.plan.workload, limits, rng);
+        options = draw_options(setup, rng);
     }
     if setup.features.has(Feature::Bulk) {
-        (options.budgets.memory_bytes, options.budgets.step) = (budgets::MEMORY_BYTES, budgets::STEP);
+        options.budgets.memory_bytes = budgets::MEMORY_BYTES;
+        options.budgets.step = budgets::STEP;
     }
     (limits, options)
 }
@@ -89,7 +91,8 @@ fn draw_limits(workload: &Workload, default: Limits, rng: &mut SplitMix) -> Limi
 }
 
 fn draw_options(setup: &Setup, rng: &mut SplitMix) -> StoreOptions {
-    let (default, workload) = (StoreOptions::default(), &setup.plan.workload);
+    let default = StoreOptions::default();
+    let workload = &setup.plan.workload;
     let millis = |rng: &mut SplitMix, min, max| Duration::from_millis(rng.skewed(min, max));
     // All nodes draw the same from this.
     let shared = &mut SplitMix::labelled(setup.plan.seed, "cluster options");
@@ -114,7 +117,8 @@ fn draw_options(setup: &Setup, rng: &mut SplitMix) -> StoreOptions {
 
 /// Only the clients of [`Feature::Quota`] free space.
 fn draw_initial(setup: &Setup, rng: &mut SplitMix) -> InitialSettings {
-    let (workload, frees_space) = (&setup.plan.workload, setup.features.has(Feature::Quota));
+    let workload = &setup.plan.workload;
+    let frees_space = setup.features.has(Feature::Quota);
     let seconds = either(0, rng, |rng| rng.between(1, 5));
     InitialSettings {
         retention: Retention { seconds, bytes: either(0, rng, |rng| draw_quota(workload, rng)) },

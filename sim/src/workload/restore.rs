@@ -43,7 +43,8 @@ type DrawTask = (fn(&mut Draw<'_>) -> Task, bool);
 
 /// Reads before and after the first write, which makes the revision jump, and between them does what any client does.
 const TASKS: [DrawTask; 9] = {
-    let (read, any): (DrawTask, DrawTask) = ((|it| it.probe_read(), true), (|it| it.operation(), false));
+    let read: DrawTask = (|it| it.probe_read(), true);
+    let any: DrawTask = (|it| it.operation(), false);
     [read, (|it| it.probe_write(), true), (|it| it.list_members(), true), read, any, any, any, any, read]
 };
 
@@ -54,7 +55,8 @@ pub(super) async fn check(setup: &Arc<Setup>, world: &World, calls: &[Call], log
         return CheckResult::default();
     }
     let (call, index, file) = backups[rng.below(backups.len() as u64) as usize];
-    let (machine, recorder) = (world.machine(NAME), Recorder::after(log, index));
+    let machine = world.machine(NAME);
+    let recorder = Recorder::after(log, index);
     let served = async {
         restore(&machine, file, setup.plan.setup.sync_us_max, &mut rng).await?;
         serve(setup, &machine, boot(&machine, recorder.clone()).await?, &mut rng).await
@@ -81,7 +83,8 @@ fn backup_of(call: &Call) -> Option<(&Call, u64, &ByteString)> {
 
 /// In half of the runs the power fails during a first attempt, or just after it.
 async fn restore(machine: &Machine, file: &[u8], sync_us_max: u64, rng: &mut SplitMix) -> Result<(), String> {
-    let (pieces, layout) = (file.chunks(rng.skewed(100, 100_000) as usize), rng.chance(700).then(|| Kv.layout()));
+    let pieces = file.chunks(rng.skewed(100, 100_000) as usize);
+    let layout = rng.chance(700).then(|| Kv.layout());
     let pieces: Vec<_> = pieces.map(Bytes::copy_from_slice).collect();
     let attempt = || {
         let backup = stream::iter(pieces.clone().into_iter().map(Ok));
@@ -124,7 +127,9 @@ async fn serve(
     node: Node<SimPlatform>,
     rng: &mut SplitMix,
 ) -> Result<(Vec<Call>, Raft), String> {
-    let (server, mut memory, mut calls) = (Server::new(node.clone(), setup.clone()), Memory::default(), Vec::new());
+    let server = Server::new(node.clone(), setup.clone());
+    let mut memory = Memory::default();
+    let mut calls = Vec::new();
     for (serial, (draw, must_succeed)) in (1..).zip(TASKS) {
         let id = (CLIENT, serial);
         let op = Op::new(id, draw(&mut Draw::new(&setup.features, &setup.plan.workload, &memory, rng, id)));
@@ -133,7 +138,9 @@ async fn serve(
         if must_succeed && status != Some(OpStatus::Done) {
             return Err(format!("{op} has failed: {:?}", op.log.calls()));
         }
-        op.log.calls().iter().for_each(|call| memory.remember(call));
+        for call in op.log.calls().iter() {
+            memory.remember(call);
+        }
         calls.push(op.log);
     }
     let nodes = log::nodes(&node.membership());
@@ -153,8 +160,10 @@ fn config() -> NodeConfig {
     let addr = format!("{NAME}:2380");
     let mut config = NodeConfig::durable(NAME, "/data").listen(&addr).advertise(&addr);
     // Small, since a simulated disk is in memory.
-    (config.reserve_bytes, config.log.options.segment_bytes) = (1 << 20, 64 << 10);
-    (config.command_bytes_max, config.transport.append_bytes_max) = (64 << 10, 64 << 10);
+    config.reserve_bytes = 1 << 20;
+    config.log.options.segment_bytes = 64 << 10;
+    config.command_bytes_max = 64 << 10;
+    config.transport.append_bytes_max = 64 << 10;
     config.transport.stream_bytes_max = 256 << 10;
     config
 }

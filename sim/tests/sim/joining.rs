@@ -33,12 +33,16 @@ enum JoinStage {
 
 #[test]
 fn a_node_gets_its_reserved_id_whenever_the_leader_dies() {
-    (0..16).for_each(|seed| run(seed, move || join(seed)));
+    for seed in 0..16 {
+        run(seed, move || join(seed));
+    }
 }
 
 #[test]
 fn member_removed_while_joining_stays_removed() {
-    (0..16).for_each(|seed| run(seed, move || cancel(seed)));
+    for seed in 0..16 {
+        run(seed, move || cancel(seed));
+    }
 }
 
 /// The node joins, is promoted if it is a learner, and is removed.
@@ -84,8 +88,12 @@ struct JoinFixture {
 impl JoinFixture {
     /// Reserves an id, starts the node, and returns at the stage that the seed selects.
     async fn start(seed: u64) -> (Self, Value) {
-        let (disk, link) = Default::default();
-        let world = World::new(WorldConfig { seed, disk, link, trace: Trace::default() });
+        let world = World::new(WorldConfig {
+            seed,
+            disk: Default::default(),
+            link: Default::default(),
+            trace: Trace::default(),
+        });
         let machines: Vec<_> = (0..=NEW).map(|index| world.machine(&name(index))).collect();
         let mut gateways = Vec::new();
         for (index, machine) in machines.iter().enumerate().take(NEW) {
@@ -188,7 +196,9 @@ impl JoinFixture {
 
 impl Drop for JoinFixture {
     fn drop(&mut self) {
-        self.machines.iter().for_each(Machine::kill);
+        for machine in self.machines.iter() {
+            machine.kill();
+        }
     }
 }
 
@@ -198,8 +208,10 @@ async fn boot(machine: &Machine, index: usize) -> Gateway {
     config.initial_cluster.members = (0..NEW).chain([index]).map(|index| (name(index), vec![addr(index)])).collect();
     config.initial_state = if index == NEW { InitialState::Existing } else { InitialState::New };
     // Small, since a simulated disk is in memory.
-    (config.reserve_bytes, config.log.options.segment_bytes) = (1 << 20, 64 << 10);
-    (config.command_bytes_max, config.transport.append_bytes_max) = (64 << 10, 64 << 10);
+    config.reserve_bytes = 1 << 20;
+    config.log.options.segment_bytes = 64 << 10;
+    config.command_bytes_max = 64 << 10;
+    config.transport.append_bytes_max = 64 << 10;
     config.transport.stream_bytes_max = 256 << 10;
     let process = machine.boot(|platform| async move {
         let node = start(platform, config, Arc::new(Kv)).await.expect("its disk is intact");

@@ -38,17 +38,23 @@ const MIGRATION: Migration = Migration { is_enabled: true, wal_dir: None };
 
 #[test]
 fn a_migration_loses_no_write_and_seals_before_the_first_new_one() {
-    (0..seeds(60)).for_each(|seed| run(seed, move || migrate(seed)));
+    for seed in 0..seeds(60) {
+        run(seed, move || migrate(seed));
+    }
 }
 
 #[test]
 fn a_lease_of_etcd_expires_although_nobody_writes() {
-    (0..seeds(4)).for_each(|seed| run(seed, move || expire(seed)));
+    for seed in 0..seeds(4) {
+        run(seed, move || expire(seed));
+    }
 }
 
 #[test]
 fn a_backup_on_every_member_forms_one_cluster() {
-    (0..seeds(20)).for_each(|seed| run(seed, move || restore(seed)));
+    for seed in 0..seeds(20) {
+        run(seed, move || restore(seed));
+    }
 }
 
 fn seeds(default: u64) -> u64 {
@@ -63,7 +69,9 @@ async fn migrate(seed: u64) {
     if cluster.rng.chance(300) {
         // The operator reads from the new cluster, goes back to etcd, and migrates again later.
         cluster.expect_keys(&etcd.keys, 0).await;
-        cluster.machines.iter().for_each(Machine::power_loss);
+        for machine in cluster.machines.iter() {
+            machine.power_loss();
+        }
         assert_eq!(cluster.sealed(), 0, "seed {seed}: a read has ended the way back");
         etcd.run(&mut cluster).await;
         cluster.start_with_faults().await;
@@ -101,7 +109,8 @@ async fn expire(seed: u64) {
 }
 
 async fn restore(seed: u64) {
-    let (mut cluster, mut keys) = (Cluster::new(seed, 3), vec!["a".to_owned(), "b".to_owned()]);
+    let mut cluster = Cluster::new(seed, 3);
+    let mut keys = vec!["a".to_owned(), "b".to_owned()];
     let odd = cluster.rng.below(3) as usize;
     for index in 0..3 {
         cluster.restore(index, if index == odd { &keys[..1] } else { &keys }).await;
@@ -140,8 +149,10 @@ impl Etcd {
     /// Runs for two terms. The first leader's last entries are lost. The second leader's reach only some members, and
     /// each database is behind its WAL.
     async fn run(&mut self, cluster: &mut Cluster) {
-        let (members, rng) = (self.wals.len(), &mut cluster.rng);
-        let (leader, known) = (rng.below(members as u64) as usize, self.keys.len());
+        let members = self.wals.len();
+        let rng = &mut cluster.rng;
+        let leader = rng.below(members as u64) as usize;
+        let known = self.keys.len();
         let index_of = |entry: usize| (members + 1 + entry) as u64;
         self.term += 2;
         self.keys.extend((0..rng.between(1, 30)).map(|number| format!("etcd-{}-{number}", self.term)));
@@ -181,7 +192,8 @@ impl Etcd {
 
 /// A store in which each key was put in a revision of its own, from revision 2 on.
 fn state_of(keys: &[String], has_lease: bool) -> Rows {
-    let (mut state, context) = (Rows::new(), Context::new(LogId::new(1, 1)).as_version(Kv.version()));
+    let mut state = Rows::new();
+    let context = Context::new(LogId::new(1, 1)).as_version(Kv.version());
     let put = |key: &String| PutRequest { key: key.clone().into(), value: key.clone().into(), ..PutRequest::default() };
     let puts = keys.iter().map(|key| KvCommand::Put(put(key).into()));
     let lease = has_lease.then_some(KvCommand::LeaseGrant { id: 1, ttl_s: 20 });
@@ -215,8 +227,10 @@ impl Cluster {
         config.initial_cluster.members = (0..=index).map(|index| (name(index), vec![addr(index)])).collect();
         config.initial_state = if index == 0 { InitialState::New } else { InitialState::Existing };
         // Small, since a simulated disk is in memory.
-        (config.reserve_bytes, config.log.options.segment_bytes) = (1 << 20, 64 << 10);
-        (config.command_bytes_max, config.transport.append_bytes_max) = (64 << 10, 64 << 10);
+        config.reserve_bytes = 1 << 20;
+        config.log.options.segment_bytes = 64 << 10;
+        config.command_bytes_max = 64 << 10;
+        config.transport.append_bytes_max = 64 << 10;
         config.transport.stream_bytes_max = 256 << 10;
         config
     }
@@ -224,7 +238,8 @@ impl Cluster {
     async fn restore(&mut self, index: usize, keys: &[String]) {
         let mut config = self.config(index).bootstrap((0..self.machines.len()).map(|index| (name(index), addr(index))));
         config.initial_state = InitialState::New;
-        let (mut rows, id) = (StateBuilder::new(&Scratch::in_memory()), keys.len() as u64);
+        let mut rows = StateBuilder::new(&Scratch::in_memory());
+        let id = keys.len() as u64;
         rows.extend(state_of(keys, false)).expect("it is in memory");
         let backup = stream::iter(rows.finish().expect("it is in memory").into_backup());
         self.machines[index].wipe();
@@ -236,7 +251,8 @@ impl Cluster {
     }
 
     fn boot(&mut self, index: usize) {
-        let (mut config, started) = (self.config(index), Started::default());
+        let mut config = self.config(index);
+        let started = Started::default();
         self.processes[index] = started.clone();
         drop(self.machines[index].boot(|platform| async move {
             let router = async {
@@ -268,8 +284,12 @@ impl Cluster {
     }
 
     async fn start_with_faults(&mut self) {
-        self.machines.iter().for_each(Machine::kill);
-        (0..self.machines.len()).for_each(|index| self.boot(index));
+        for machine in self.machines.iter() {
+            machine.kill();
+        }
+        for index in 0..self.machines.len() {
+            self.boot(index);
+        }
         for _ in 0..self.rng.below(12) {
             self.fault().await;
         }
@@ -278,7 +298,8 @@ impl Cluster {
     /// Creates keys through random nodes. Each is retried until it exists.
     async fn write_with_faults(&mut self, keys: &mut Vec<String>, must_seal: bool) {
         for number in 0..3 {
-            let (key, index) = (format!("new-{number}"), self.rng.below(self.machines.len() as u64) as usize);
+            let key = format!("new-{number}");
+            let index = self.rng.below(self.machines.len() as u64) as usize;
             let encoded = STANDARD.encode(&key);
             let create = json!({
                 "compare": [{ "key": encoded, "target": "VERSION", "version": 0 }],
@@ -368,7 +389,9 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        self.machines.iter().for_each(Machine::kill);
+        for machine in self.machines.iter() {
+            machine.kill();
+        }
     }
 }
 

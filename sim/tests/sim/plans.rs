@@ -27,7 +27,8 @@ fn the_corpus_is_clean() {
 
 #[test]
 fn plan_that_misses_its_goal_is_reported_and_repinned() {
-    let (file, plan) = (scratch("goals.plan"), "(seed: 1, nodes: 3, heal_ms: 900)");
+    let file = scratch("goals.plan");
+    let plan = "(seed: 1, nodes: 3, heal_ms: 900)";
     let checked = |goals: &str, planted| {
         std::fs::write(&file, format!("{goals}{plan}")).expect("the scratch directory is writable");
         check(&file, planted)
@@ -94,7 +95,8 @@ fn a_violation_of_a_plan_file_is_reproduced_by_the_file() {
 /// The planted bug needs no fault, and hardly any operation.
 #[test]
 fn canary_plan_shrinks_to_no_faults_and_few_operations() {
-    let (file, small) = (scratch("canary-to-shrink.plan"), scratch("canary-shrunk.plan"));
+    let file = scratch("canary-to-shrink.plan");
+    let small = scratch("canary-shrunk.plan");
     let [path, small] = [&file, &small].map(|file| file.to_str().expect("the path is UTF-8"));
     RunPlan::draw(9).with_canary().save(&file, "a bug on purpose").expect("the scratch directory is writable");
     let output = sim(&["shrink", path, "-o", small, "--runs", "300", "--jobs", "2"]);
@@ -116,7 +118,8 @@ fn canary_plan_shrinks_to_no_faults_and_few_operations() {
 /// One command gives an on-call engineer the whole diagnosis.
 #[test]
 fn a_failing_plan_is_explained() {
-    let (file, folder) = (scratch("to-explain.plan"), scratch("explained"));
+    let file = scratch("to-explain.plan");
+    let folder = scratch("explained");
     std::fs::create_dir_all(&folder).expect("the scratch directory is writable");
     let [path, into] = [&file, &folder].map(|file| file.to_str().expect("the path is UTF-8"));
     Preset::Mixed.draw(9).with_canary().save(&file, "a bug on purpose").expect("the scratch directory is writable");

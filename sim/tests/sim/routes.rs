@@ -40,15 +40,21 @@ const SEEDS_MAX: u64 = 140;
 fn the_workload_sends_every_route_parameter_and_method() {
     let document = openapi();
     let mut missing: BTreeSet<_> = rest_routes(&document).chain(etcd_routes()).collect();
-    EXCEPTIONS.iter().for_each(|(route, _)| assert!(missing.remove(*route), "the server has no {route}"));
+    for (route, _) in EXCEPTIONS.iter() {
+        assert!(missing.remove(*route), "the server has no {route}");
+    }
     for seed in 0..SEEDS_MAX {
-        let (mut plan, drawn) = (scenario::plan(seed, 1), RunPlan::draw(seed));
-        (plan.workload, plan.heal_ms) = (drawn.workload, drawn.heal_ms);
+        let mut plan = scenario::plan(seed, 1);
+        let drawn = RunPlan::draw(seed);
+        plan.workload = drawn.workload;
+        plan.heal_ms = drawn.heal_ms;
         // Clients transfer the leadership and add nodes only in a run that has faults.
         plan.workload.crash_per_mille = 1;
         plan.workload.api = format!("mixed rest grpc gateway {}", FEATURES[seed as usize % FEATURES.len()]);
         for request in record(&plan).0.history.iter().flat_map(|operation| operation.op.http_requests()) {
-            uses(&document, &request).iter().for_each(|used| _ = missing.remove(used));
+            for used in uses(&document, &request).iter() {
+                missing.remove(used);
+            }
         }
         if missing.is_empty() {
             return;

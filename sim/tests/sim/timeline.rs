@@ -38,7 +38,8 @@ fn busy() -> RunPlan {
     let mut plan = RunPlan::draw(3);
     let bursts_ms = (1..12).map(|at| at * 1_000).collect();
     plan.workload = Workload { clients: 8, burst_ops: 60, pause_ms_max: 4, bursts_ms, ..plan.workload };
-    (plan.nodes, plan.heal_ms) = (5, 13_000);
+    plan.nodes = 5;
+    plan.heal_ms = 13_000;
     plan.faults.truncate(3);
     plan
 }
@@ -46,7 +47,8 @@ fn busy() -> RunPlan {
 #[test]
 fn recording_and_replay_produce_the_same_run() {
     for plan in [Preset::Mixed.draw(5), RunPlan::draw(2).with_canary()] {
-        let (replayed, (report, recorded)) = (run(&plan, 0), record(&plan));
+        let replayed = run(&plan, 0);
+        let (report, recorded) = record(&plan);
         assert_eq!(report.hash, replayed.hash);
         assert_eq!((report.events, &report.violation), (replayed.events, &replayed.violation));
         assert!(recorded.len() as u64 > report.events, "it holds details that are not hashed");
@@ -202,7 +204,8 @@ fn shows_the_violation(browser: &Browser, scratch: &TempDir) {
     // The page opens at the violation. Zoom out to the whole run, and back.
     let view = || [metric(browser, "from"), metric(browser, "to")];
     let there = view();
-    let (from, to) = (first.invoke_ns.min(last.invoke_ns) as f64, last.complete_ns.max(first.complete_ns));
+    let from = first.invoke_ns.min(last.invoke_ns) as f64;
+    let to = last.complete_ns.max(first.complete_ns);
     assert!(there[0] <= from && to.is_some_and(|to| there[1] >= to as f64), "{there:?}");
     assert!(there[1] - there[0] < end / 2.0, "{there:?} of {end}");
     click(browser, "to-all");

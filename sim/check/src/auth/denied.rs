@@ -19,7 +19,8 @@ pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), 
 }
 
 fn is_wrongly_denied(permissions: &AuthModel<'_>, exchange: &Exchange, all: &[Exchange]) -> bool {
-    let (at, credential) = (Moment::of(exchange), &exchange.credential);
+    let at = Moment::of(exchange);
+    let credential = &exchange.credential;
     match (&exchange.answer, &exchange.request) {
         (AuthResult::Unauthenticated, _) => !permissions.may_be_invalid(at, credential),
         (AuthResult::Forbidden, Request::Change(_)) if !permissions.is_root(Certainly, at, credential) => {

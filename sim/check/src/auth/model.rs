@@ -47,7 +47,9 @@ impl<'a> AuthModel<'a> {
     /// Collects the changes and the logins.
     pub fn of(exchanges: &'a [Exchange]) -> Self {
         let moments: Vec<Moment> = exchanges.iter().map(Moment::of).collect();
-        let (mut changes, mut tokens, mut permissions) = (Vec::new(), BTreeMap::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut tokens = BTreeMap::new();
+        let mut permissions = Vec::new();
         for (exchange, at) in exchanges.iter().zip(&moments) {
             match (&exchange.request, &exchange.credential, &exchange.answer) {
                 (Request::Change(change), _, response) if response.may_have_effect() => {

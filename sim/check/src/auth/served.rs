@@ -20,7 +20,9 @@ pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), 
 }
 
 fn is_allowed(permissions: &AuthModel<'_>, exchange: &Exchange) -> bool {
-    let (at, credential, mut needs) = (Moment::of(exchange), &exchange.credential, exchange.request.needs());
+    let at = Moment::of(exchange);
+    let credential = &exchange.credential;
+    let mut needs = exchange.request.needs();
     if let AuthResult::Attached(keys) = &exchange.answer {
         needs.extend(keys.iter().map(|key| (Access::Read, KeyRange::key(key))));
     }

@@ -16,7 +16,8 @@ pub const LIVES: &str = "a token lives through changes that do not end it";
 /// The first token that was wrongly accepted or rejected.
 pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), Violation> {
     for exchange in exchanges.iter().filter(|exchange| matches!(exchange.credential, Credential::Token(_))) {
-        let (at, token) = (Moment::of(exchange), &exchange.credential);
+        let at = Moment::of(exchange);
+        let token = &exchange.credential;
         if exchange.answer.is_served()
             && !permissions.is_auth_off(Possibly, at)
             && !permissions.is_valid(Possibly, at, token)

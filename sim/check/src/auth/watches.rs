@@ -19,7 +19,9 @@ const PROGRESS_MAX: usize = 2;
 /// The first watch that sends a forbidden message.
 pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), Violation> {
     for watch in exchanges.iter().filter(|exchange| !exchange.messages.is_empty()) {
-        let (start, needs, mut progress) = (Moment::of(watch), watch.request.needs(), Vec::new());
+        let start = Moment::of(watch);
+        let needs = watch.request.needs();
+        let mut progress = Vec::new();
         for (at_ns, notice) in &watch.messages {
             let since = |certainty, revision| {
                 permissions.authorizes(certainty, start.until(revision, *at_ns), &watch.credential, &needs)

@@ -38,7 +38,8 @@ pub fn check(
     history: &[Operation],
     written: &[(usize, u64)],
 ) -> Result<(), Violation> {
-    let (mut model, mut ticks) = (LeaseModel::default(), ticks.iter().peekable());
+    let mut model = LeaseModel::default();
+    let mut ticks = ticks.iter().peekable();
     let operations: BTreeMap<u64, &Operation> =
         written.iter().filter_map(|(operation, index)| Some((*index, history.get(*operation)?))).collect();
     for entry in log {
@@ -116,7 +117,9 @@ impl LeaseModel {
 }
 
 fn early_expiry(entry: &Logged, what: &str) -> Violation {
-    let (command, at, response) = (&entry.command, entry.at, &entry.response);
+    let command = &entry.command;
+    let at = entry.at;
+    let response = &entry.response;
     let explanation = format!("{command} at {at}, {:?}, returned {response:?}, but {what}", at.time);
     Violation::new(NEVER_EARLY, explanation, [])
 }

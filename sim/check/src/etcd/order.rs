@@ -45,7 +45,8 @@ fn check_ascending(mut seen: Vec<SeenPosition>, what: &str) -> Result<(), Violat
     let ended: Vec<(u64, u64, usize)> =
         ended.into_iter().map(|index| (seen[index].complete_ns, seen[index].at, seen[index].operation)).collect();
     seen.sort_by_key(|one| one.invoke_ns);
-    let (mut ended, mut furthest) = (ended.into_iter().peekable(), (0, 0));
+    let mut ended = ended.into_iter().peekable();
+    let mut furthest = (0, 0);
     for one in &seen {
         while let Some((_, at, operation)) = ended.next_if(|(complete_ns, ..)| *complete_ns < one.invoke_ns) {
             furthest = furthest.max((at, operation));

@@ -10,18 +10,23 @@ use crate::log_order::{FOLLOWS, LogPosition};
 /// # Errors
 /// The first command whose response differs from the model's.
 pub fn check(log: &[Logged], ticks: &[LogPosition]) -> Result<Store, Violation> {
-    let (mut store, mut ticks) = (Store::default(), ticks.iter().peekable());
+    let mut store = Store::default();
+    let mut ticks = ticks.iter().peekable();
     for entry in log {
         while let Some(tick) = ticks.next_if(|tick| tick.index < entry.at.index) {
             store.expire(tick.time);
         }
         let expected = store.apply(&entry.command, entry.at.time);
         if expected != entry.response {
-            let (command, at, response) = (&entry.command, entry.at, &entry.response);
+            let command = &entry.command;
+            let at = entry.at;
+            let response = &entry.response;
             let explanation = format!("{command} at {at} returned {response:?}, but the model returns {expected:?}");
             return Err(Violation::new(FOLLOWS, explanation, []));
         }
     }
-    ticks.for_each(|tick| store.expire(tick.time));
+    for tick in ticks {
+        store.expire(tick.time);
+    }
     Ok(store)
 }

@@ -25,7 +25,8 @@ impl Default for RetentionModel {
 
 impl RetentionModel {
     pub(super) fn set_period(&mut self, seconds: u64) {
-        (self.period, self.next_mark) = (Duration::from_secs(seconds), Duration::ZERO);
+        self.period = Duration::from_secs(seconds);
+        self.next_mark = Duration::ZERO;
     }
 
     /// Returns the revision up to which the history is compacted by age. The store is at `revision`.

@@ -173,7 +173,9 @@ impl Store {
         let mut due: Vec<_> = self.leases.iter().map(|(id, (_, expires))| (*expires, *id)).collect();
         due.retain(|(expires, _)| *expires <= time);
         due.sort_unstable();
-        due.into_iter().for_each(|(_, id)| self.revoke(id));
+        for (_, id) in due {
+            self.revoke(id);
+        }
     }
 
     /// Revokes a lease and deletes its keys in one revision.
@@ -181,7 +183,9 @@ impl Store {
         self.leases.remove(&id);
         let attached: Vec<_> = self.current().values().filter(|item| item.lease == id).cloned().collect();
         let mut batch = WriteBatch::new(self);
-        attached.iter().for_each(|item| batch.remove(&item.key));
+        for item in &attached {
+            batch.remove(&item.key);
+        }
         let pending = batch.pending;
         self.commit(pending);
     }
@@ -247,7 +251,9 @@ pub fn find(keys: &Keys, range: &Range, revision: u64) -> RangeResult {
         items.truncate(range.limit as usize);
     }
     if range.keys_only {
-        items.iter_mut().for_each(|item| item.value.clear());
+        for item in &mut items {
+            item.value.clear();
+        }
     }
     RangeResult { revision, items, more, count }
 }
@@ -284,7 +290,9 @@ impl<'a> WriteBatch<'a> {
             Step::Delete(delete) => {
                 let gone: Vec<_> =
                     self.pending.keys.values().filter(|item| delete.span.contains(&item.key)).cloned().collect();
-                gone.iter().for_each(|item| self.remove(&item.key));
+                for item in &gone {
+                    self.remove(&item.key);
+                }
                 let before = gone.iter().filter(|_| delete.wants_before).map(|item| KeyValue::clone(item)).collect();
                 StepResult::Delete { revision: self.revision(), deleted: gone.len() as u64, before }
             }
@@ -292,7 +300,8 @@ impl<'a> WriteBatch<'a> {
     }
 
     fn put(&mut self, put: &Put) -> Option<Arc<KeyValue>> {
-        let (before, revision) = (self.pending.keys.get(&put.key).cloned(), self.store.revision() + 1);
+        let before = self.pending.keys.get(&put.key).cloned();
+        let revision = self.store.revision() + 1;
         let after = Arc::new(KeyValue {
             key: put.key.clone(),
             value: put.value.clone(),

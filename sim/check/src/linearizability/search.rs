@@ -288,7 +288,8 @@ impl<'a> Search<'a> {
     fn lift(&mut self, call: usize) {
         let (invocation, completion) = self.positions[call];
         for position in [Some(invocation), completion].into_iter().flatten() {
-            let (previous, next) = (self.previous[position], self.next[position]);
+            let previous = self.previous[position];
+            let next = self.next[position];
             self.next[previous] = next;
             self.previous[next] = previous;
         }
@@ -303,7 +304,8 @@ impl<'a> Search<'a> {
     fn unlift(&mut self, call: usize) {
         let (invocation, completion) = self.positions[call];
         for position in [completion, Some(invocation)].into_iter().flatten() {
-            let (previous, next) = (self.previous[position], self.next[position]);
+            let previous = self.previous[position];
+            let next = self.next[position];
             self.next[previous] = position;
             self.previous[next] = position;
         }

@@ -86,7 +86,8 @@ impl Model for KvModel {
                 let revision = state.revision;
                 let entry = state.keys.entry(key.clone());
                 let new = entry.or_insert(KeyMeta { create_revision: revision, ..KeyMeta::default() });
-                (new.mod_revision, new.version) = (revision, new.version + 1);
+                new.mod_revision = revision;
+                new.version += 1;
                 Response::Put { revision, create_revision: new.create_revision, version: new.version }
             }
             Command::Delete(..) => {

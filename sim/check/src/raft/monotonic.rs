@@ -35,7 +35,8 @@ impl Monotonic {
     /// committed.
     pub fn observe(&mut self, at: At, incarnation: u64, progress: Progress) -> Result<(), Violation> {
         if progress.applied > progress.commit {
-            let (applied, commit) = (progress.applied, progress.commit);
+            let applied = progress.applied;
+            let commit = progress.commit;
             return violation(MONOTONIC, format!("{at} applied {applied:?}, but only {commit:?} is committed"));
         }
         match self.progress.insert(at.node, ((incarnation, progress), at)) {

@@ -70,7 +70,8 @@ impl<'a> WriteOrder<'a> {
                 return Err(Violation::new(LOG_CONSECUTIVE, explanation, []));
             }
             last = write.revision;
-            let (value, condition) = (write.value.as_deref(), write.condition);
+            let value = write.value.as_deref();
+            let condition = write.condition;
             let operation = match value {
                 Some(value) => Some(timeline.writer(&write.key, value, write.revision, None)?),
                 None => None,

@@ -32,7 +32,7 @@ impl AuthHistory {
     fn record(mut self, credential: Credential, request: Request, response: AuthResult) -> Self {
         let operation = self.exchanges.len();
         let sent_ns = 10 + 10 * operation as u64;
-        let (answered_ns, messages) = (sent_ns + 5, Vec::new());
+        let answered_ns = sent_ns + 5;
         self.exchanges.push(Exchange {
             operation,
             credential,
@@ -40,7 +40,7 @@ impl AuthHistory {
             sent_ns,
             answered_ns,
             answer: response,
-            messages,
+            messages: Vec::new(),
         });
         self
     }

@@ -55,14 +55,16 @@ impl Run {
     }
 
     fn record(&mut self, op: Op, outcome: Outcome) -> &mut Self {
-        let (invoke_ns, complete_ns) = (self.seconds * 1_000_000_000, (self.seconds + 1) * 1_000_000_000 - 1);
+        let invoke_ns = self.seconds * 1_000_000_000;
+        let complete_ns = (self.seconds + 1) * 1_000_000_000 - 1;
         self.seconds += 1;
         self.history.push(Operation { client: 1, invoke_ns, complete_ns: Some(complete_ns), op, outcome });
         self
     }
 
     fn write(&mut self, write: Write) -> WriteResponse {
-        let (at, response) = (self.position(), self.store.apply(&write, self.time()));
+        let at = self.position();
+        let response = self.store.apply(&write, self.time());
         self.log.push(Entry { at, serial: at.index, command: write.clone(), response: response.clone() });
         self.record(Op::Write(write), Outcome::Written(response.clone()));
         response
@@ -78,12 +80,14 @@ impl Run {
     fn watch(&mut self, says: impl IntoIterator<Item = (u64, MessageKind)>) -> &mut Self {
         let told = WatchLog::default();
         let at_ns = self.seconds * 1_000_000_000;
-        [(self.store.revision(), MessageKind::Begun)]
-            .into_iter()
-            .chain(says)
-            .for_each(|(revision, says)| told.push(Message { at_ns, revision, says }));
-        let (span, until) = (KeyRange::all(), Until::UpToDate);
-        self.record(Op::Watch(Watch { span, from: 3, wants_before: true, until, told }), Outcome::Watched(1))
+        for (revision, says) in [(self.store.revision(), MessageKind::Begun)].into_iter().chain(says) {
+            told.push(Message { at_ns, revision, says });
+        }
+        let span = KeyRange::all();
+        self.record(
+            Op::Watch(Watch { span, from: 3, wants_before: true, until: Until::UpToDate, told }),
+            Outcome::Watched(1),
+        )
     }
 
     /// The events of some changes from revision 3 on: a, b, a, c.
@@ -184,7 +188,9 @@ fn lease_expires_neither_early_nor_late() {
     run.write(Write::Grant { id: 7, ttl_s: 3 });
     let granted = run.clone();
     // The lease is never revoked.
-    (0..6).for_each(|n| _ = run.write(all(vec![put("d", &n.to_string())])));
+    for n in 0..6 {
+        run.write(all(vec![put("d", &n.to_string())]));
+    }
     assert_eq!(run.check(), Err(NOT_LATE));
     let mut run = granted.clone();
     run.seconds += 3;

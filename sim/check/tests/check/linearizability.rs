@@ -104,7 +104,8 @@ fn phantom_and_rejected_writes_are_found() {
 /// By value: revisions are 0 here.
 #[test]
 fn ignored_conditions_are_found() {
-    let (x, y) = (Some(("x", 0)), Some(("y", 0)));
+    let x = Some(("x", 0));
+    let y = Some(("y", 0));
     let puts = [put(1, (0, 10), "a", "x", 0), put(1, (20, 30), "a", "y", 0)];
     let write = |value: &str| put(2, (40, 50), "a", value, 0);
     let rejected = |write| missed(write, None, 0);

@@ -251,7 +251,8 @@ fn kv_model_checks_revisions_and_versions() {
     ];
     let follows = |chain: &[(Command, Response)]| {
         let entry = |(index, (command, response)): (u64, &(Command, Response))| {
-            let (command, response) = (command.clone(), response.clone());
+            let command = command.clone();
+            let response = response.clone();
             Entry { at: position(1, index), serial: index, command, response }
         };
         let log: Vec<_> = (1..).zip(chain).map(entry).collect();

@@ -27,7 +27,8 @@ fn a_correct_store_passes() {
         lists: true,
         conditional_percent: 30,
     };
-    let (mut unknown_applied, mut hidden) = (0, 0);
+    let mut unknown_applied = 0;
+    let mut hidden = 0;
     for seed in 0..200 {
         let run = run(seed, options);
         let without = revision_order::check(&run.history, Evidence::default());
@@ -82,7 +83,8 @@ fn a_stale_response_is_caught() {
         lists: false,
         conditional_percent: 30,
     };
-    let (mut stale, mut changed) = (0, 0);
+    let mut stale = 0;
+    let mut changed = 0;
     for seed in 0..200 {
         let run = run(seed, options);
         let mut history = run.history.clone();
@@ -109,7 +111,9 @@ fn a_stale_response_is_caught() {
 
 #[test]
 fn agrees_with_brute_force() {
-    let (mut valid, mut invalid, mut missed) = (0, 0, 0);
+    let mut valid = 0;
+    let mut invalid = 0;
+    let mut missed = 0;
     for seed in 0..30_000 {
         let mut random = Random::new(seed);
         let options = Options {

@@ -322,7 +322,8 @@ fn a_conditional_write_may_succeed_or_fail() {
 
 #[test]
 fn an_ignored_condition_is_found() {
-    let (x, y) = (Some(("x", 1)), Some(("y", 2)));
+    let x = Some(("x", 1));
+    let y = Some(("y", 2));
     let puts = [put(1, (0, 10), "a", "x", 1), put(1, (20, 30), "a", "y", 2)];
     let then = |operation: Operation| wrong(&[&puts[..], &[operation]].concat());
     // The write took effect although the condition did not hold.
@@ -361,7 +362,8 @@ fn condition_of_an_unknown_write_is_checked_against_the_log() {
         log[2].condition = condition;
         log
     };
-    let (x, y) = (history(Some(("x", 1))), history(Some(("y", 2))));
+    let x = history(Some(("x", 1)));
+    let y = history(Some(("y", 2)));
     valid_with(&y, &log(y[2].op.condition()));
     assert_eq!(wrong_with(&x, &log(x[2].op.condition())), (CONDITION, vec![1, 2]));
     // The log has the delete, or the put, without its condition.

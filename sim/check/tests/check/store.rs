@@ -33,9 +33,10 @@ pub struct Store {
 
 impl Store {
     fn holds(&self, guard: &Guard, item: Option<&Item>) -> bool {
-        match self.by_value {
-            true => (guard.value == item.map(|item| item.value.clone())) == guard.condition.is,
-            false => guard.condition.holds(item.map(|item| item.mod_revision)),
+        if self.by_value {
+            (guard.value == item.map(|item| item.value.clone())) == guard.condition.is
+        } else {
+            guard.condition.holds(item.map(|item| item.mod_revision))
         }
     }
 
@@ -53,7 +54,9 @@ impl Store {
                 let old = self.items.get(key);
                 let create_revision = old.map_or(Some(self.revision), |item| item.create_revision);
                 let version = old.map_or(Some(1), |item| item.version.map(|version| version + 1));
-                let (key, value, mod_revision) = (key.clone(), value.clone(), self.revision);
+                let key = key.clone();
+                let value = value.clone();
+                let mod_revision = self.revision;
                 let written = Some(value.clone());
                 self.log.push(LogWrite { revision: self.revision, key: key.clone(), value: written, condition });
                 self.items.insert(key.clone(), Item { key, value, mod_revision, create_revision, version });

@@ -10,7 +10,8 @@ impl SimCluster {
     pub fn change_addresses(&mut self, indexes: &[usize]) {
         for index in indexes {
             let member = &mut self.members[*index];
-            let (number, before) = (member.machine.node(), member.host());
+            let number = member.machine.node();
+            let before = member.host();
             // A name may stay and resolve to the new address, like that of a Kubernetes pod.
             if (u64::from(number) + member.boots).is_multiple_of(3) {
                 self.monitor.reached("machines that kept their name at another address");
@@ -18,7 +19,8 @@ impl SimCluster {
                 member.moves += 1;
             }
             self.monitor.reached("machines that got another address");
-            let (host, network) = (member.host(), self.world.network());
+            let host = member.host();
+            let network = self.world.network();
             network.unmap(&before);
             network.map(&host, number);
             if member.has_dead_address {
@@ -30,10 +32,13 @@ impl SimCluster {
         }
         let addrs = self.addrs();
         for index in 0..self.members.len() {
-            let (rebuilds, waits) = (self.is_rebuilding(index), self.awaits_admission(index));
+            let rebuilds = self.is_rebuilding(index);
+            let waits = self.awaits_admission(index);
             let is_uninitialized = !has_cluster(self.members[index].machine.drive());
             let config = &mut self.members[index].config;
-            config.initial_cluster.members.iter_mut().for_each(|(name, listed)| listed.clone_from(&addrs[name]));
+            for (name, listed) in &mut config.initial_cluster.members {
+                listed.clone_from(&addrs[name]);
+            }
             // A first node without an initial cluster list must bootstrap before it gets the others' addresses.
             let bootstraps = config.initial_cluster.members.is_empty() && is_uninitialized;
             // The list names only initial members; a node that moves also gets the addresses of the others.
@@ -70,7 +75,8 @@ impl SimCluster {
     /// Whether a node awaits admission. No member knows it, so it would retry the old addresses forever. An uncommitted
     /// configuration that names it may be lost with its leader.
     fn awaits_admission(&self, index: usize) -> bool {
-        let (machine, identities) = (&self.members[index].machine, self.fault_model.identities());
+        let machine = &self.members[index].machine;
+        let identities = self.fault_model.identities();
         machine.is_running() && (identities.is_non_member(machine.node()) || identities.has_left(machine.node()))
     }
 

@@ -44,10 +44,12 @@ pub(super) struct NodeBoot {
 
 impl NodeBoot {
     pub(super) async fn run(self, platform: SimPlatform, config: NodeConfig, machine: ObservedMachine) {
-        let (number, monitor) = (self.number, &self.monitor);
+        let number = self.number;
+        let monitor = &self.monitor;
         let before = current_store(&self.machine);
         // With the flag, a node takes part while it starts, and may be sent a snapshot.
-        let (is_forced, log_bytes_max) = (config.force_new_cluster, config.compaction.log_bytes_max);
+        let is_forced = config.force_new_cluster;
+        let log_bytes_max = config.compaction.log_bytes_max;
         let knows_others = !config.join.is_empty() || !config.initial_cluster.members.is_empty();
         let node = match start(platform, config, Arc::new(machine)).await {
             Ok(node) => node,
@@ -92,7 +94,9 @@ impl NodeBoot {
         self.detail("process up", "");
         let observers = (self.fault_model.clone(), monitor.clone());
         drop(self.machine.spawn(watch_metrics((number, self.incarnation), node.clone(), log_bytes_max, observers)));
-        self.program.iter().for_each(|program| program.start(&node, monitor.reporter()));
+        if let Some(program) = &self.program {
+            program.start(&node, monitor.reporter());
+        }
         let Err(error) = node.stopped().await else { return };
         if let StopError::Machine { .. } = &error {
             return self.panicked(&error);
@@ -107,8 +111,8 @@ impl NodeBoot {
     }
 
     fn detail(&self, kind: &'static str, subject: &str) {
-        let (at, node) = (global_now(), self.number);
-        self.trace.detail(Event { at, node, kind, subject, numbers: [self.incarnation, 0], payload: &[] });
+        let at = global_now();
+        self.trace.detail(Event { at, node: self.number, kind, subject, numbers: [self.incarnation, 0], payload: &[] });
     }
 
     /// Reports a panic of the state machine.
@@ -161,8 +165,10 @@ async fn watch_metrics(
     (fault_model, monitor): (FaultModel, RunMonitor),
 ) {
     let mut metrics = node.raft().metrics();
-    let (mut led, mut checked_ns) = (0, 0);
-    let (mut length, mut failed_log) = (LogLengthCheck::default(), FailedLogCheck::default());
+    let mut led = 0;
+    let mut checked_ns = 0;
+    let mut length = LogLengthCheck::default();
+    let mut failed_log = FailedLogCheck::default();
     loop {
         let leads = {
             let metrics = metrics.borrow_and_update();

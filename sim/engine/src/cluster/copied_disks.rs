@@ -72,7 +72,9 @@ impl SimCluster {
         let may = self.is_fault_free() && self.fault_model.may_copy(&self.drives(), self.members[index].machine.node());
         if may {
             // Pending disk faults would break the quiet period.
-            self.members.iter().for_each(|member| member.machine.drive().disarm());
+            for member in &self.members {
+                member.machine.drive().disarm();
+            }
         } else {
             self.monitor.reached("copied disks that were not allowed");
         }
@@ -101,7 +103,8 @@ impl SimCluster {
 
     /// Crashes a machine and restarts it from an old snapshot of its disk, if another node can detect that.
     pub(crate) fn restore(&mut self, saved: &NodeSnapshot, power: bool) -> Option<DueRejection> {
-        let (index, number) = (saved.index, self.members[saved.index].machine.node());
+        let index = saved.index;
+        let number = self.members[saved.index].machine.node();
         let mut by = self.monitor.peers_ahead_of(saved.id, saved.position);
         by.retain(|(node, incarnation)| *node != number && self.is_running(*node as usize - 1, *incarnation));
         if by.is_empty() || self.fault_model.identities().generation(number) != saved.generation {
@@ -126,7 +129,8 @@ impl SimCluster {
         let changes = self.fault_model.identities().changes();
         self.fault_model.distrust(self.members[index].machine.node(), DiskOrigin::Copied);
         let drive = self.members[index].machine.drive();
-        let (snapshot, was_admitted) = (drive.snapshot(), has_cluster(drive));
+        let snapshot = drive.snapshot();
+        let was_admitted = has_cluster(drive);
         self.boot(index);
         let foreign = self.start_copy(index, &snapshot);
         self.monitor.reached("copies of disks that were started");
@@ -171,7 +175,9 @@ impl SimCluster {
             return self.boot(index);
         }
         self.monitor.reached("clusters that were begun again because of a clone");
-        (0..self.members.len()).for_each(|index| self.reset(index));
+        for index in 0..self.members.len() {
+            self.reset(index);
+        }
     }
 
     /// The deadline of a rejection that is still outstanding. If a copy has displaced its original, the time counts
@@ -182,7 +188,8 @@ impl SimCluster {
         let RejectionReason::Copied { foreign, was_admitted, .. } = rejection.kind else {
             return rejection.due_ns;
         };
-        let (original, copy) = (self.members[rejection.index].machine.node(), &self.foreign_machines[foreign]);
+        let original = self.members[rejection.index].machine.node();
+        let copy = &self.foreign_machines[foreign];
         if !self.is_running(rejection.index, rejection.incarnation) || !copy.is_running() {
             return rejection.due_ns;
         }
@@ -199,8 +206,10 @@ impl SimCluster {
 
     /// Checks that the rejection has happened by its deadline.
     pub(crate) fn check_rejection(&mut self, rejection: &DueRejection) {
-        let (index, is_due) = (rejection.index, self.rejection_due_ns(rejection) <= global_now());
-        let (runs, number) = (self.is_running(index, rejection.incarnation), self.members[index].machine.node());
+        let index = rejection.index;
+        let is_due = self.rejection_due_ns(rejection) <= global_now();
+        let runs = self.is_running(index, rejection.incarnation);
+        let number = self.members[index].machine.node();
         let found = match &rejection.kind {
             RejectionReason::Restored { by } => {
                 let remembers = by.iter().find(|(node, incarnation)| self.is_running(*node as usize - 1, *incarnation));

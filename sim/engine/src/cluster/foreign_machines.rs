@@ -131,7 +131,8 @@ impl SimCluster {
         list.members.extend(hosts.iter().map(|host| (host.clone(), vec![format!("{host}:2380")])));
         let start = |host: &String| {
             let mut config = self.settings(0, host, host);
-            (config.initial_cluster, config.join) = (list.clone(), vec![]);
+            config.initial_cluster = list.clone();
+            config.join = vec![];
             self.start_foreign(None, None, config)
         };
         hosts.iter().map(start).collect()

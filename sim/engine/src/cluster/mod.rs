@@ -84,7 +84,8 @@ impl SimMember {
 
     /// A handle to this machine that outlives restarts.
     pub fn process(&self) -> ProcessHandle {
-        let (machine, live) = (self.machine.clone(), self.live.clone());
+        let machine = self.machine.clone();
+        let live = self.live.clone();
         let running = machine.clone();
         let process =
             move || live.lock().unwrap_or_else(PoisonError::into_inner).clone().filter(|_| running.is_running());
@@ -220,7 +221,9 @@ impl SimCluster {
             }
         });
         let members = members.collect();
-        (plan.nodes + 1..=plan.machines()).for_each(|spare| fault_model.retire(spare));
+        for spare in plan.nodes + 1..=plan.machines() {
+            fault_model.retire(spare);
+        }
         Self {
             world,
             members,
@@ -351,7 +354,8 @@ impl SimCluster {
 
     /// Starts a process, unless one is running or the machine is retired.
     pub fn boot(&mut self, index: usize) {
-        let (moves, machine) = (self.members.iter().map(|member| member.moves).collect(), self.newest_machine());
+        let moves = self.members.iter().map(|member| member.moves).collect();
+        let machine = self.newest_machine();
         let member = &mut self.members[index];
         let number = member.machine.node();
         if member.machine.is_running() || self.fault_model.is_retired(number) || member.is_held_back {
@@ -389,18 +393,17 @@ impl SimCluster {
             trace: self.world.trace().clone(),
             program: self.program.clone(),
         };
-        let (monitor, machine) = (self.monitor.clone(), machine);
-        let (fault_model, applies_twice) = (self.fault_model.clone(), self.canary && number == 1);
-        let (tick_interval, ticked_ns, work_max) = (self.tick_interval, AtomicU64::default(), self.work_max.clone());
+        let machine = machine;
+        let applies_twice = self.canary && number == 1;
         let machine = ObservedMachine {
             node: number,
-            monitor,
+            monitor: self.monitor.clone(),
             machine,
-            fault_model,
+            fault_model: self.fault_model.clone(),
             applies_twice,
-            tick_interval,
-            ticked_ns,
-            work_max,
+            tick_interval: self.tick_interval,
+            ticked_ns: AtomicU64::default(),
+            work_max: self.work_max.clone(),
         };
         let mut config = member.config.clone();
         if self.upgrades {
@@ -442,7 +445,8 @@ impl SimCluster {
         let live = member.live().filter(|_| self.fault_model.may_kill(&self.drives(), member.machine.node()))?;
         let incarnation = live.incarnation;
         self.fault_model.record_stop_request(member.machine.node());
-        let (monitor, stopped) = (self.monitor.clone(), Arc::new(AtomicBool::new(false)));
+        let monitor = self.monitor.clone();
+        let stopped = Arc::new(AtomicBool::new(false));
         self.members[index].stopped = stopped.clone();
         drop(self.members[index].machine.spawn(async move {
             if live.node.stop().await.is_ok() {
@@ -516,7 +520,8 @@ impl SimCluster {
     pub async fn inspect(&self) {
         for (index, member) in self.members.iter().enumerate() {
             let Some(LiveNode { node, .. }) = member.live() else { continue };
-            let (number, monitor) = (member.machine.node(), self.monitor.clone());
+            let number = member.machine.node();
+            let monitor = self.monitor.clone();
             if self.fault_model.is_untrusted(number) {
                 continue;
             }
@@ -581,7 +586,9 @@ impl SimCluster {
             member.machine.kill();
             *member.slot() = None;
         }
-        self.foreign_machines.iter().for_each(ForeignMachine::kill);
+        for machine in &self.foreign_machines {
+            machine.kill();
+        }
         SimRuntime::sleep(Duration::from_millis(2)).await;
     }
 
@@ -618,7 +625,8 @@ fn config(plan: &RunPlan, number: u32) -> NodeConfig {
     if plan.maintenance() != Some(Maintenance::SlowCommand) {
         config.writes_in_flight_max = 3;
     }
-    (config.command_bytes_max, config.transport.append_bytes_max) = (64 << 10, 64 << 10);
+    config.command_bytes_max = 64 << 10;
+    config.transport.append_bytes_max = 64 << 10;
     config.transport.stream_bytes_max = 256 << 10;
     config.log.options.segment_bytes = plan.setup.segment_kib << 10;
     config.log.cache_bytes = plan.setup.cache_bytes;

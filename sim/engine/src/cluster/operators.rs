@@ -67,7 +67,8 @@ impl SimCluster {
     /// Requests a leadership transfer to `node`, through any running node.
     pub fn request_transfer(&self, node: u32) {
         let Some((via, live)) = self.members.iter().find_map(|member| Some((member, member.live()?))) else { return };
-        let (monitor, id) = (self.monitor.clone(), self.fault_model.identities().current_id(node).map(NodeId));
+        let monitor = self.monitor.clone();
+        let id = self.fault_model.identities().current_id(node).map(NodeId);
         self.request(OperatorRequest::Transfer { name: format!("n{node}"), id }, via, live, move |is_granted| {
             if is_granted {
                 monitor.reached("leaderships handed over on request");
@@ -83,7 +84,8 @@ impl SimCluster {
             if removal.forget_rejoined(self.fault_model.identities()) {
                 self.monitor.reached("removed nodes that joined again under their id");
             }
-            let (index, number) = (removal.index, self.members[removal.index].machine.node());
+            let index = removal.index;
+            let number = self.members[removal.index].machine.node();
             if removal.is_superseded(number, self.fault_model.identities()) {
                 self.fault_model.expect_rejoin(number);
                 continue;
@@ -122,16 +124,18 @@ impl SimCluster {
             let goes_on = machine.is_running()
                 && self.fault_model.identities().has_left(machine.node())
                 && !self.all_peers_moved(removal.index);
-            match removal.is_done() {
-                false => Some((machine.node(), "was to be removed, and is still a member")),
-                true => goes_on.then_some((machine.node(), "was removed, and has not stopped")),
+            if removal.is_done() {
+                goes_on.then_some((machine.node(), "was removed, and has not stopped"))
+            } else {
+                Some((machine.node(), "was to be removed, and is still a member"))
             }
         })
     }
 
     /// Starts a removal that the fault model allows.
     fn remove(&mut self, index: usize, rejoin_ns: u64, member: u64) {
-        let (identities, wake) = (self.fault_model.identities().clone(), self.wake.clone());
+        let identities = self.fault_model.identities().clone();
+        let wake = self.wake.clone();
         let processes = self.members.iter().map(SimMember::process).collect();
         let observers = (wake, self.monitor.clone());
         let nodes = (processes, self.operator_api.clone());

@@ -65,9 +65,18 @@ pub mod run {
         /// Takes the history from the caller, because `O` need not be `Clone`.
         pub(super) fn widen<H>(&self, history: Vec<H>) -> RunReport<H> {
             let Self { seed, hash, events, violated_ns, .. } = *self;
-            let (plan, file, violation) = ((&self.plan).into(), self.file.clone(), self.violation.clone());
-            let (stats, tail) = (self.stats.clone(), self.tail.clone());
-            RunReport { seed, plan, file, hash, events, violation, violated_ns, history, stats, tail }
+            RunReport {
+                seed,
+                plan: (&self.plan).into(),
+                file: self.file.clone(),
+                hash,
+                events,
+                violation: self.violation.clone(),
+                violated_ns,
+                history,
+                stats: self.stats.clone(),
+                tail: self.tail.clone(),
+            }
         }
     }
 

@@ -160,7 +160,8 @@ impl From<Fault> for TimedFault {
 impl From<&Plan> for RunPlan {
     fn from(old: &Plan) -> Self {
         let Plan { seed, nodes, spares, heal_ms, canary, setup, workload, faults, core } = old.clone();
-        let (setup, faults) = (setup.into(), faults.into_iter().map(TimedFault::from).collect());
+        let setup = setup.into();
+        let faults = faults.into_iter().map(TimedFault::from).collect();
         Self { spares, canary, setup, workload, faults, core, ..Self::new(seed, nodes, heal_ms) }
     }
 }
@@ -212,7 +213,8 @@ impl Plan {
         let RunPlan { seed, nodes, spares, heal_ms, canary, setup, workload, faults, core, .. } = new.clone();
         let fault =
             |TimedFault { at_ms, for_ms, kind, .. }| Some(Fault { at_ms, for_ms, kind: FaultKind::narrow(kind)? });
-        let (setup, faults) = (Setup::narrow(setup), faults.into_iter().filter_map(fault).collect());
+        let setup = Setup::narrow(setup);
+        let faults = faults.into_iter().filter_map(fault).collect();
         Self { seed, nodes, spares, heal_ms, canary, setup, workload, faults, core }
     }
 

@@ -92,7 +92,8 @@ impl<F: FnOnce() -> T + Send + 'static, T: Send + 'static> Worker for OneShotWor
 
 /// Runs a case inside a worker. A panic in it must reach the test, on whichever thread the worker runs.
 async fn run<D: Disk>(disk: &D, dir: &Path, case: fn(&D, &Path)) {
-    let (on, dir) = (disk.clone(), dir.to_owned());
+    let on = disk.clone();
+    let dir = dir.to_owned();
     let caught = move || std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| case(&on, &dir)));
     let result = ResultSlot::new();
     disk.start("case", OneShotWorker { action: Some(caught), result: result.clone() });
@@ -193,7 +194,8 @@ fn names<D: Disk>(disk: &D, dir: &Path) {
 }
 
 fn open_files_survive_their_names<D: Disk>(disk: &D, dir: &Path) {
-    let (old, new) = (dir.join("old"), dir.join("new"));
+    let old = dir.join("old");
+    let new = dir.join("new");
     let file = disk.open(&old, OpenMode::Create).expect("created");
     file.write_at(0, b"old").expect("written");
     disk.open(&new, OpenMode::Create).expect("created").write_at(0, b"new").expect("written");
@@ -272,7 +274,8 @@ impl Drop for QueueWorker {
 }
 
 async fn workers_are_woken<D: Disk>(disk: &D) {
-    let (queue, result) = (Arc::new(Mutex::new(Vec::new())), ResultSlot::new());
+    let queue = Arc::new(Mutex::new(Vec::new()));
+    let result = ResultSlot::new();
     let wake = disk.start("taker", QueueWorker { queue: queue.clone(), done: Vec::new(), result: result.clone() });
     for number in 1..=5 {
         queue.lock().unwrap_or_else(PoisonError::into_inner).push(number);
@@ -286,8 +289,8 @@ async fn workers_are_woken<D: Disk>(disk: &D) {
 }
 
 async fn workers_do_not_wait_for_each_other<D: Disk>(disk: &D) {
-    let (queue, result) = (Arc::default(), ResultSlot::new());
-    let idle = disk.start("idle", QueueWorker { queue, done: Vec::new(), result: result.clone() });
+    let result = ResultSlot::new();
+    let idle = disk.start("idle", QueueWorker { queue: Arc::default(), done: Vec::new(), result: result.clone() });
     let other = ResultSlot::new();
     disk.start("other", OneShotWorker { action: Some(|| 7), result: other.clone() });
     assert_eq!(other.get().await, 7);

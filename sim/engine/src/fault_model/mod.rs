@@ -132,7 +132,8 @@ impl FaultModel {
             return suppressed("there is nothing that may be damaged");
         }
         let at = (pick % regions.len() as u64) as usize;
-        let (target, intact) = ((regions[at].path.clone(), regions[at].start), regions[at].bytes(drive));
+        let target = (regions[at].path.clone(), regions[at].start);
+        let intact = regions[at].bytes(drive);
         let changed = corrupt_region(drive, &regions, at, rot, pick >> 32);
         let counts = |region: &FileRegion| {
             let covered = region.start..region.start + region.covered;
@@ -257,9 +258,8 @@ impl FaultModel {
 
     /// Whether rule 3 allows corruption.
     pub(crate) fn is_cluster_bootstrapped(&self, drives: &[Drive]) -> bool {
-        let is_bootstrapped = |node: u32, drive: &Drive| match self.memory {
-            true => self.identities.has_joined(node),
-            false => has_cluster(drive) || self.is_lost(node),
+        let is_bootstrapped = |node: u32, drive: &Drive| {
+            if self.memory { self.identities.has_joined(node) } else { has_cluster(drive) || self.is_lost(node) }
         };
         let before = self.lock().bootstrapped;
         let bootstrapped =

@@ -93,7 +93,8 @@ pub(super) fn store_files(drive: &Drive) -> Vec<FileRegion> {
     for (path, bytes) in files {
         let written = bytes.chunks(BLOCK_BYTES as usize).enumerate().filter(|(_, block)| block.iter().any(|b| *b != 0));
         regions.extend(written.map(|(number, block)| {
-            let (start, len) = (number as u64 * BLOCK_BYTES, block.len() as u64);
+            let start = number as u64 * BLOCK_BYTES;
+            let len = block.len() as u64;
             // Each commit starts a new block of a value file, so most of a block is padding.
             let is_padded = FileClass::of(&path) == FileClass::Store && path.extension().is_none();
             let padding = block.iter().rev().take_while(|byte| is_padded && **byte == 0).count() as u64;
@@ -131,8 +132,13 @@ fn log_regions(files: impl Iterator<Item = (PathBuf, Vec<u8>)>) -> BTreeSet<File
             _ => facts_here.batches.last().map_or(0, |batch| batch.header.offset),
         };
         for batch in facts_here.batches.iter().filter(|batch| batch.header.end() <= end) {
-            let (start, covered) = (batch.header.offset, BATCH_HEADER_BYTES as u64 + u64::from(batch.header.body_len));
-            regions.insert(FileRegion { path: path.clone(), start, covered, len: batch.header.end() - start });
+            let start = batch.header.offset;
+            regions.insert(FileRegion {
+                path: path.clone(),
+                start,
+                covered: BATCH_HEADER_BYTES as u64 + u64::from(batch.header.body_len),
+                len: batch.header.end() - start,
+            });
         }
     }
     regions

@@ -185,7 +185,8 @@ impl<T: Trial> Subject for TrialSubject<T> {
         match bytes.split_first_chunk::<SERIAL_BYTES>() {
             None => format!("a command of {} B", bytes.len()),
             Some((serial, _)) => {
-                let (serial, command) = (u64::from_le_bytes(*serial), command::<T>(bytes.slice(SERIAL_BYTES..)));
+                let serial = u64::from_le_bytes(*serial);
+                let command = command::<T>(bytes.slice(SERIAL_BYTES..));
                 Self::Op::Write { serial, command }.to_string()
             }
         }
@@ -233,10 +234,14 @@ async fn write<T: Trial>(
     enveloped.put_u64_le(serial);
     enveloped.put_slice(command);
     let (outcome, disk_full) = match node.write(enveloped.freeze()).await {
-        Ok(written) => {
-            let (index, term) = (written.log_id.index, written.log_id.term);
-            (CallResult::Written { index, term, response: response::<T>(written.response) }, false)
-        }
+        Ok(written) => (
+            CallResult::Written {
+                index: written.log_id.index,
+                term: written.log_id.term,
+                response: response::<T>(written.response),
+            },
+            false,
+        ),
         Err(WriteError::NotApplied(reason)) => (CallResult::NotApplied, matches!(reason, Reason::DiskFull(_))),
         Err(WriteError::Unknown(_)) => (CallResult::Unknown, false),
     };
@@ -259,13 +264,15 @@ async fn read<T: Trial>(
 }
 
 fn decode<T: Trial>(committed: &Committed) -> Result<Entry<DescribedBytes, DescribedBytes>, Violation> {
-    let (index, term) = (committed.at.index, committed.at.term);
+    let index = committed.at.index;
+    let term = committed.at.term;
     let Some((serial, _)) = committed.command.split_first_chunk::<SERIAL_BYTES>() else {
         let explanation =
             format!("{:?} was applied at {term}.{index}, and no client sent this command", committed.command);
         return Err(Violation::new(NO_PHANTOM, explanation, []));
     };
-    let (serial, command) = (u64::from_le_bytes(*serial), command::<T>(committed.command.slice(SERIAL_BYTES..)));
+    let serial = u64::from_le_bytes(*serial);
+    let command = command::<T>(committed.command.slice(SERIAL_BYTES..));
     let at = place(committed.at, committed.time);
     Ok(Entry { at, serial, command, response: response::<T>(committed.response.clone()) })
 }

@@ -66,7 +66,9 @@ impl DurableLog {
             let end = next.map_or(u64::MAX, |next| next.previous_end);
             self.purge(facts.base.as_ref().and_then(|base| base.purged).map(|purged| purged.index));
             let batches = facts.batches.iter().filter(|batch| batch.header.end() <= end);
-            batches.flat_map(|batch| &batch.records).for_each(|record| self.record(record));
+            for record in batches.flat_map(|batch| &batch.records) {
+                self.record(record);
+            }
         }
         self.keep_snapshot_entries();
     }
@@ -75,7 +77,8 @@ impl DurableLog {
     /// know to be committed, before the snapshot is durable (openraft, `install_full_snapshot`). The snapshot's last
     /// entry is on a quorum without this node, and so is everything before it.
     fn keep_snapshot_entries(&mut self) {
-        let (entries, committed) = (&self.entries, self.committed);
+        let entries = &self.entries;
+        let committed = self.committed;
         self.truncated.retain(|index, _| Some(*index) <= committed && !entries.contains_key(index));
         let cut = std::mem::take(&mut self.truncated);
         self.entries.extend(cut);
@@ -116,7 +119,9 @@ mod tests {
 
     fn medium(records: &[Found]) -> BTreeMap<u64, u64> {
         let mut medium = DurableLog::default();
-        records.iter().for_each(|record| medium.record(record));
+        for record in records {
+            medium.record(record);
+        }
         medium.keep_snapshot_entries();
         medium.entries
     }

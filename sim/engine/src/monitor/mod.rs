@@ -171,7 +171,9 @@ impl Oracles {
         let response_hash = hash(&[&response]);
         let command_hash = command.as_ref().map_or(0, |command| hash(&[command]));
         self.immutable.observe(at, LogEntry { index, term: id.term, payload_hash: command_hash })?;
-        pairs.into_iter().for_each(|(scope, pairs)| self.differences.observe(scope, index, node, pairs));
+        for (scope, pairs) in pairs {
+            self.differences.observe(scope, index, node, pairs);
+        }
         self.equality.observe_effect(at, index, Effect { response_hash, changes_hash })?;
         if let Some(hash) = state_hash {
             self.equality_applying.observe(at, index, hash)?;
@@ -227,12 +229,19 @@ impl RunMonitor {
         let mut oracles = self.lock();
         let Err(violation) = observe(&mut oracles) else { return };
         if let Some(subject) = &oracles.differences.take_report() {
-            let (at, kind) = (global_now(), REPLICAS_DIFFER);
-            self.trace.detail(Event { at, node: 0, kind, subject, numbers: [0, 0], payload: &[] });
+            let at = global_now();
+            self.trace.detail(Event { at, node: 0, kind: REPLICAS_DIFFER, subject, numbers: [0, 0], payload: &[] });
         }
         if oracles.violation.is_none() {
-            let (at, subject, payload) = (global_now(), violation.property, violation.explanation.as_bytes());
-            self.trace.event(Event { at, node: 0, kind: "violation found", subject, numbers: [0, 0], payload });
+            let at = global_now();
+            self.trace.event(Event {
+                at,
+                node: 0,
+                kind: "violation found",
+                subject: violation.property,
+                numbers: [0, 0],
+                payload: violation.explanation.as_bytes(),
+            });
             oracles.violation = Some((violation, at));
         }
     }
@@ -275,11 +284,12 @@ impl RunMonitor {
     /// What was applied so far.
     pub fn run_log(&self) -> RunLog {
         let oracles = self.lock();
-        let (commands, ticks) = (oracles.commands.values(), oracles.ticks.values());
+        let commands = oracles.commands.values();
+        let ticks = oracles.ticks.values();
         let applied = subject::Applied { commands: commands.cloned().collect(), ticks: ticks.copied().collect() };
         let ids = applied.commands.iter().map(|command| command.at).chain(applied.ticks.iter().map(|(at, _)| *at));
-        let (versions, applied_ns) =
-            (oracles.versions.clone(), ids.map(|at| (at.index, oracles.applied_ns[&at])).collect());
+        let versions = oracles.versions.clone();
+        let applied_ns = ids.map(|at| (at.index, oracles.applied_ns[&at])).collect();
         RunLog { applied, versions, applied_ns, cluster: oracles.cluster.clone() }
     }
 
@@ -304,8 +314,9 @@ impl RunMonitor {
                 }
                 None => format!("a tick at {time:?}"),
             };
-            let (kind, subject, numbers) = ("raft apply", subject.as_str(), [at.term, at.index]);
-            self.trace.detail(Event { at: global_now(), node, kind, subject, numbers, payload: &[] });
+            let subject = subject.as_str();
+            let numbers = [at.term, at.index];
+            self.trace.detail(Event { at: global_now(), node, kind: "raft apply", subject, numbers, payload: &[] });
         }
         self.record_apply_time(applied.at);
         let mut oracles = self.lock();
@@ -326,7 +337,8 @@ impl RunMonitor {
 
     /// Records that a node reports, in this term, that it has applied everything up to an index.
     pub fn confirmed(&self, node: u32, term: u64, up_to: u64) {
-        let (at, under_load) = (self.at(node), self.in_flight.load(Ordering::Relaxed) > 0);
+        let at = self.at(node);
+        let under_load = self.in_flight.load(Ordering::Relaxed) > 0;
         self.check(|o| {
             let unconfirmed = &mut o.nodes.entry(node).or_default().unconfirmed;
             // The entries are ordered by index.
@@ -368,7 +380,8 @@ impl RunMonitor {
         };
         // The last vote that storage has reported as flushed: other nodes may have learned of it.
         let vote = quorate::inside::raft::types::vote_from(&metrics.vote);
-        let (snapshot, purged) = (index(&metrics.snapshot), index(&metrics.purged));
+        let snapshot = index(&metrics.snapshot);
+        let purged = index(&metrics.purged);
         let last_log = metrics.last_log_index.unwrap_or(0);
         self.detail_progress(
             node,
@@ -380,7 +393,8 @@ impl RunMonitor {
         let at = self.at(node);
         self.check(|o| {
             cluster_log::record(&mut o.cluster, metrics);
-            let (stats, replica) = (&mut o.stats, o.nodes.entry(node).or_default());
+            let stats = &mut o.stats;
+            let replica = o.nodes.entry(node).or_default();
             stats.terms = stats.terms.max(metrics.current_term);
             stats.snapshots += u64::from(snapshot.is_some_and(|index| index > replica.snapshot));
             stats.purges += u64::from(purged.is_some_and(|index| index > replica.purged));
@@ -427,7 +441,8 @@ impl RunMonitor {
             && (metrics.current_term > 0 || metrics.last_log_index.is_some())
             && !self.identities.was_member(metrics.id.0)
         {
-            let (term, last) = (metrics.current_term, metrics.last_log_index);
+            let term = metrics.current_term;
+            let last = metrics.last_log_index;
             let what = format!("n{node} is in term {term}, its log ends at {last:?}, and no membership names it");
             self.report(Violation::new(WIPED_STAYS_OUT, what, vec![]));
         }
@@ -443,7 +458,9 @@ impl RunMonitor {
                 *others.entry("joint configurations").or_default() += u64::from(voters.len() > 1);
                 o.on_quorum.observe_voters(index, voters);
             }
-            committed.into_iter().for_each(|index| o.on_quorum.observe_committed_voters(index));
+            if let Some(index) = committed {
+                o.on_quorum.observe_committed_voters(index);
+            }
             Ok(())
         });
     }
@@ -502,8 +519,15 @@ impl RunMonitor {
         let leader = metrics.current_leader.map_or(0, |id| id.0);
         let numbers = indexes.iter().map(|index| index.unwrap_or(u64::MAX)).chain([leader]);
         let payload: Vec<u8> = numbers.flat_map(u64::to_le_bytes).collect();
-        let (at, numbers) = (global_now(), [metrics.current_term, metrics.id.0]);
-        self.trace.detail(Event { at, node, kind: "raft progress", subject, numbers, payload: &payload });
+        let at = global_now();
+        self.trace.detail(Event {
+            at,
+            node,
+            kind: "raft progress",
+            subject,
+            numbers: [metrics.current_term, metrics.id.0],
+            payload: &payload,
+        });
     }
 
     /// Checks a node's whole log, as its reader returns it.
@@ -563,10 +587,13 @@ impl RunMonitor {
         let medium = DurableLog::read(drive);
         let at = self.at(node);
         for vote in &medium.votes {
-            self.check(|o| match vote.committed {
-                // The leader may differ from the node that this one voted for.
-                true => o.election.observe(at, vote.term, vote.node.0),
-                false => o.vote.observe(at, vote.term, vote.node.0),
+            self.check(|o| {
+                if vote.committed {
+                    // The leader may differ from the node that this one voted for.
+                    o.election.observe(at, vote.term, vote.node.0)
+                } else {
+                    o.vote.observe(at, vote.term, vote.node.0)
+                }
             });
         }
         let term = medium.votes.iter().map(|vote| vote.term).max();

@@ -121,8 +121,10 @@ impl ObservedMachine {
         change: impl FnOnce(&mut dyn StateMut) -> Bytes,
     ) -> Bytes {
         let keeps_pairs = self.monitor.trace.is_recording();
-        let (deleted, exempt) = (self.work_max.is_some().then(Vec::new), Cell::new(meter::work()));
-        let (pairs, counted) = (keeps_pairs.then(KeyValues::new), self.machine.layout().counted);
+        let deleted = self.work_max.is_some().then(Vec::new);
+        let exempt = Cell::new(meter::work());
+        let pairs = keeps_pairs.then(KeyValues::new);
+        let counted = self.machine.layout().counted;
         let mut changes = ChangeRecorder { state, hashes: Vec::new(), pairs, deleted, counted, exempt };
         let response = change(&mut changes);
         if let Some(deleted) = &changes.deleted {
@@ -153,10 +155,13 @@ impl ObservedMachine {
     /// Checks that the store's count of each counted prefix is the number of its rows.
     fn check_counts(&self, context: &Context, state: &dyn StateRef) {
         for prefix in self.machine.layout().counted {
-            let (from, mut last, mut rows) = (Bound::Included(*prefix), Bytes::copy_from_slice(prefix), 0);
+            let from = Bound::Included(*prefix);
+            let mut last = Bytes::copy_from_slice(prefix);
+            let mut rows = 0;
             state.range_values(from, Bound::Unbounded, &mut |key, _| {
                 if key.starts_with(prefix) {
-                    (last, rows) = (key.clone(), rows + 1);
+                    last = key.clone();
+                    rows += 1;
                 }
                 key.starts_with(prefix)
             });
@@ -171,7 +176,10 @@ impl ObservedMachine {
     fn check_work(&self, context: &Context, call: &ApplyCall<'_>, work: Work) {
         let Some(work_max) = self.work_max.as_ref().map(|of| of(call)).filter(|max| work.exceeds(*max)) else { return };
         let command = call.command.map_or_else(|| "on_deadline".to_owned(), self.monitor.formatters.command);
-        let (work, work_max, node, at) = (format_work(work), format_work(work_max), self.node, context.log_id);
+        let work = format_work(work);
+        let work_max = format_work(work_max);
+        let node = self.node;
+        let at = context.log_id;
         let what = format!("this command visited {work} on n{node}, at entry {at}; the limit is {work_max}: {command}");
         self.monitor.report(Violation::new(COMMAND_IS_BOUNDED, what, []));
     }
@@ -182,9 +190,10 @@ impl StateMachine for ObservedMachine {
     fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
         self.observe(context, Some(command), state, |state| {
             let response = self.machine.apply(context, command, state);
-            match self.applies_twice && context.log_id.index.is_multiple_of(7) {
-                true => self.machine.apply(context, command, state),
-                false => response,
+            if self.applies_twice && context.log_id.index.is_multiple_of(7) {
+                self.machine.apply(context, command, state)
+            } else {
+                response
             }
         })
     }

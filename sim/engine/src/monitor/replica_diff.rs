@@ -63,7 +63,8 @@ fn describe(scope: DiffScope, index: u64, (a, of_a): &(u32, KeyValues), (b, of_b
         of_a.keys().chain(of_b.keys()).filter(|key| of_a.get(*key) != of_b.get(*key)).collect();
     let count = if keys.len() == 1 { "1 key".to_owned() } else { format!("{} keys", keys.len()) };
     // A node applies an entry again after a restart.
-    let (a, b) = (format!("n{a}"), if a == b { format!("n{b} later") } else { format!("n{b}") });
+    let b = if a == b { format!("n{b} later") } else { format!("n{b}") };
+    let a = format!("n{a}");
     let mut lines = vec![match scope {
         DiffScope::Changes => format!("The entry at index {index} changed {count} differently at {a} and at {b}."),
         DiffScope::State => format!("After index {index} the states of {a} and of {b} differ in {count}."),

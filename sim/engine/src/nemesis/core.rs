@@ -42,10 +42,16 @@ impl Nemesis<'_> {
         };
         self.end_where(cluster, is_due);
         let members: Vec<usize> = (0..cluster.members.len()).filter(|index| inside(*index)).collect();
-        members.iter().for_each(|index| self.repair(cluster, *index));
+        for index in &members {
+            self.repair(cluster, *index);
+        }
         cluster.restart_ended_of(inside);
-        members.into_iter().for_each(|index| cluster.boot(index));
-        core.outsiders.iter().for_each(|(node, fault)| inject_permanent(cluster, *node, *fault));
+        for index in members {
+            cluster.boot(index);
+        }
+        for (node, fault) in &core.outsiders {
+            inject_permanent(cluster, *node, *fault);
+        }
     }
 
     fn end_where(&mut self, cluster: &mut SimCluster, is_due: impl Fn(&FaultEnd) -> bool) {
@@ -58,7 +64,8 @@ impl Nemesis<'_> {
 }
 
 fn inject_permanent(cluster: &mut SimCluster, node: u32, fault: PermanentFault) {
-    let (at, subject) = (global_now(), fault.class());
+    let at = global_now();
+    let subject = fault.class();
     cluster.world.trace().event(Event { at, node, kind: "fault", subject, numbers: [0, 0], payload: &[] });
     let index = node as usize - 1;
     let machine = cluster.members[index].machine.clone();
@@ -99,11 +106,15 @@ fn others(cluster: &SimCluster, node: u32) -> impl Iterator<Item = u32> + use<> 
 
 /// Blocks a node's outbound traffic. Opens no link: a closed one may belong to another outsider's fault.
 fn block_outbound(cluster: &SimCluster, node: u32) {
-    others(cluster, node).for_each(|other| cluster.world.network().block(node, other));
+    for other in others(cluster, node) {
+        cluster.world.network().block(node, other);
+    }
 }
 
 fn block_inbound(cluster: &SimCluster, node: u32) {
-    others(cluster, node).for_each(|other| cluster.world.network().block(other, node));
+    for other in others(cluster, node) {
+        cluster.world.network().block(other, node);
+    }
 }
 
 /// Blocks new connections to a node, and resets the existing ones.

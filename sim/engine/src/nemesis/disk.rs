@@ -124,6 +124,7 @@ pub(crate) fn fill(cluster: &mut SimCluster, index: usize, free_bytes: u64) {
 fn corrupt(cluster: &SimCluster, index: usize, place: Place, rot: Rot, pick: u64) {
     let node = cluster.members[index].machine.node();
     let done = cluster.fault_model.corrupt(&cluster.drives(), node, place, rot, pick);
-    let (at, subject) = (global_now(), done.err().unwrap_or("done"));
+    let at = global_now();
+    let subject = done.err().unwrap_or("done");
     cluster.world.trace().event(Event { at, node, kind: "damage", subject, numbers: [0, 0], payload: &[] });
 }

@@ -43,16 +43,20 @@ impl Nemesis<'_> {
             FaultEnd::Clone(from, to) => cluster.start_clone(from, to),
             FaultEnd::CheckRejection(rejection) => {
                 // A deadline that has moved still holds, unless another fault comes first.
-                let (now, due_ns) = (global_now(), cluster.rejection_due_ns(&rejection));
+                let now = global_now();
+                let due_ns = cluster.rejection_due_ns(&rejection);
                 let faults = self.plan.faults.iter().map(|fault| fault.at_ms).filter(|at_ms| *at_ms >= now / MS);
-                match now < due_ns && due_ns < faults.fold(self.plan.heal_ms, u64::min) * MS {
-                    true => self.schedule_at(due_ns, FaultEnd::CheckRejection(rejection)),
-                    false => cluster.check_rejection(&rejection),
+                if now < due_ns && due_ns < faults.fold(self.plan.heal_ms, u64::min) * MS {
+                    self.schedule_at(due_ns, FaultEnd::CheckRejection(rejection));
+                } else {
+                    cluster.check_rejection(&rejection);
                 }
                 None
             }
             FaultEnd::SwitchOff(foreign_machines) => {
-                foreign_machines.into_iter().for_each(|foreign| _ = cluster.switch_off(foreign));
+                for foreign in foreign_machines {
+                    cluster.switch_off(foreign);
+                }
                 None
             }
             _ => None,

@@ -101,7 +101,9 @@ impl<'a> Nemesis<'a> {
             .values()
             .filter_map(|ending| if let FaultEnd::Boot(nodes) = ending { Some(nodes) } else { None });
         let down: BTreeSet<usize> = down.flatten().copied().collect();
-        (0..cluster.members.len()).filter(|index| !down.contains(index)).for_each(|index| cluster.boot(index));
+        for index in (0..cluster.members.len()).filter(|index| !down.contains(index)) {
+            cluster.boot(index);
+        }
     }
 
     /// Injects the faults into the cluster, until the healing time.
@@ -134,12 +136,21 @@ impl<'a> Nemesis<'a> {
 
     /// Ends all faults: links open, disks work, machines run.
     pub fn heal(&mut self, cluster: &mut SimCluster) {
-        let (at, kind) = (global_now(), "fault heal");
-        cluster.world.trace().event(Event { at, node: 0, kind, subject: "", numbers: [0, 0], payload: &[] });
+        let at = global_now();
+        cluster.world.trace().event(Event {
+            at,
+            node: 0,
+            kind: "fault heal",
+            subject: "",
+            numbers: [0, 0],
+            payload: &[],
+        });
         cluster.world.network().heal_all();
         self.end(cluster, FaultEnd::Latency);
         self.end(cluster, FaultEnd::LookUps);
-        (0..cluster.members.len()).for_each(|index| self.repair(cluster, index));
+        for index in 0..cluster.members.len() {
+            self.repair(cluster, index);
+        }
         // Nothing is awaited: lingering host processes end now, and follow-up actions run at once.
         while !self.schedule.is_empty() {
             for ending in std::mem::take(&mut self.schedule).into_values() {
@@ -204,7 +215,9 @@ impl<'a> Nemesis<'a> {
         *self.counts.entry(fault.kind.class()).or_default() += 1;
         let text = fault.kind.to_string();
         let affected: Vec<String> = affected(cluster, &fault.kind).into_iter().map(|node| format!("n{node}")).collect();
-        let (at, numbers, payload) = (global_now(), [fault.for_ms, 0], affected.join(" "));
+        let at = global_now();
+        let numbers = [fault.for_ms, 0];
+        let payload = affected.join(" ");
         let payload = payload.as_bytes();
         cluster.world.trace().event(Event { at, node: 0, kind: "fault", subject: &text, numbers, payload });
         let ending = match &fault.kind {
@@ -231,8 +244,16 @@ impl<'a> Nemesis<'a> {
     fn end(&mut self, cluster: &mut SimCluster, ending: FaultEnd) {
         let network = cluster.world.network();
         match ending {
-            FaultEnd::Unblock(links) => links.iter().for_each(|(from, to)| network.unblock(*from, *to)),
-            FaultEnd::Unclog(links) => links.iter().for_each(|(from, to)| network.unclog(*from, *to)),
+            FaultEnd::Unblock(links) => {
+                for (from, to) in &links {
+                    network.unblock(*from, *to);
+                }
+            }
+            FaultEnd::Unclog(links) => {
+                for (from, to) in &links {
+                    network.unclog(*from, *to);
+                }
+            }
             FaultEnd::Latency => {
                 let usual = LinkProfile { latency_ns: self.plan.setup.latency_us * 1_000, ..LinkProfile::default() };
                 network.set_profile(&usual);
@@ -241,11 +262,17 @@ impl<'a> Nemesis<'a> {
             FaultEnd::UnclogNode(node) => {
                 self.clogged.remove(&node);
                 for other in (1..=self.plan.machines()).filter(|other| !self.clogged.contains(other)) {
-                    both((node, other)).for_each(|(from, to)| network.unclog(from, to));
+                    for (from, to) in both((node, other)) {
+                        network.unclog(from, to);
+                    }
                 }
             }
             FaultEnd::LinkSpeed(node) => limit_speed(cluster, node, None),
-            FaultEnd::Connect(a, b) => both((a, b)).for_each(|(from, to)| network.connect_again(from, to)),
+            FaultEnd::Connect(a, b) => {
+                for (from, to) in both((a, b)) {
+                    network.connect_again(from, to);
+                }
+            }
             FaultEnd::Strand(detained, for_ms) => {
                 network.strand(&detained);
                 self.schedule_in(for_ms, FaultEnd::Deliver(detained));
@@ -257,7 +284,11 @@ impl<'a> Nemesis<'a> {
                     cluster.members[index].machine.set_clock_drift(usual);
                 }
             }
-            FaultEnd::Boot(indexes) => indexes.into_iter().for_each(|index| cluster.boot(index)),
+            FaultEnd::Boot(indexes) => {
+                for index in indexes {
+                    cluster.boot(index);
+                }
+            }
             FaultEnd::StopTimeout(index, incarnation) => cluster.on_stop_timeout(index, incarnation),
             FaultEnd::Rejoin => cluster.poll_removals(global_now()),
             FaultEnd::Resume(index) => cluster.members[index].machine.resume(),
@@ -279,14 +310,18 @@ impl Nemesis<'_> {
     fn clog(&mut self, cluster: &SimCluster, node: u32) -> FaultEnd {
         self.clogged.insert(node);
         for other in (1..=self.plan.machines()).filter(|other| *other != node) {
-            both((node, other)).for_each(|(from, to)| cluster.world.network().clog(from, to));
+            for (from, to) in both((node, other)) {
+                cluster.world.network().clog(from, to);
+            }
         }
         FaultEnd::UnclogNode(node)
     }
 
     /// Makes the next apply on every node take `for_ms`.
     fn delay_apply(&self, cluster: &SimCluster, for_ms: u64) {
-        cluster.drives().iter().for_each(|drive| drive.hold_up("apply", Duration::from_millis(for_ms)));
+        for drive in &cluster.drives() {
+            drive.hold_up("apply", Duration::from_millis(for_ms));
+        }
         if self.plan.maintenance() == Some(Maintenance::SlowCommand) {
             cluster.monitor().reached("slow commands among many writers");
             cluster.monitor().require_stable_leader();
@@ -333,7 +368,9 @@ fn inject(cluster: &mut SimCluster, fault: &TimedFault) -> Option<FaultEnd> {
         FaultSpec::Link(a, b) => Some(block(cluster, both((*a, *b)).collect())),
         FaultSpec::Stall(a, b) => {
             let links: Vec<_> = both((*a, *b)).collect();
-            links.iter().for_each(|(from, to)| cluster.world.network().clog(*from, *to));
+            for (from, to) in &links {
+                cluster.world.network().clog(*from, *to);
+            }
             Some(FaultEnd::Unclog(links))
         }
         FaultSpec::SlowLink(node, kib_per_s) => {
@@ -362,7 +399,9 @@ fn inject(cluster: &mut SimCluster, fault: &TimedFault) -> Option<FaultEnd> {
             None
         }
         FaultSpec::ConnectHang(a, b) => {
-            both((*a, *b)).for_each(|(from, to)| cluster.world.network().refuse(from, to));
+            for (from, to) in both((*a, *b)) {
+                cluster.world.network().refuse(from, to);
+            }
             Some(FaultEnd::Connect(*a, *b))
         }
         FaultSpec::ClockStep(victim, ms) => {
@@ -411,7 +450,9 @@ fn limit_speed(cluster: &SimCluster, node: u32, bytes_per_sec_max: Option<u64>) 
 }
 
 fn block(cluster: &SimCluster, links: Vec<(u32, u32)>) -> FaultEnd {
-    links.iter().for_each(|(from, to)| cluster.world.network().block(*from, *to));
+    for (from, to) in &links {
+        cluster.world.network().block(*from, *to);
+    }
     FaultEnd::Unblock(links)
 }
 

@@ -257,7 +257,8 @@ mod tests {
 
     #[test]
     fn error_names_the_invalid_fault() {
-        let (point, victim) = (&CRASH_POINTS[0], Victim::Node(4));
+        let point = &CRASH_POINTS[0];
+        let victim = Victim::Node(4);
         let disk = FaultSpec::Disk;
         for (kind, expected) in [
             (FaultSpec::Partition(vec![1, 9]), "no node 9"),

@@ -51,7 +51,8 @@ pub(super) fn draw_suspension(rng: &mut SplitMix, nodes: u32, heal_ms: u64, _: &
     if !rng.chance(SUSPENDED_PER_MILLE) {
         return Vec::new();
     }
-    let (at_ms, slept_ms) = (rng.between(1_000, heal_ms), rng.skewed(1_000, 3_600_000));
+    let at_ms = rng.between(1_000, heal_ms);
+    let slept_ms = rng.skewed(1_000, 3_600_000);
     let suspension = |node| TimedFault { at_ms, for_ms: 0, kind: FaultSpec::ClockStep(Victim::Node(node), slept_ms) };
     (1..=nodes).map(suspension).collect()
 }
@@ -61,21 +62,20 @@ pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u6
         return Vec::new();
     }
     let steps_per_mille = [0, 500, 1_000][rng.below(3) as usize];
-    let (every_ms, step_ms_max) = (rng.skewed(300, 6_000), rng.skewed(5, 5_000));
-    let (mut at_ms, mut faults) = (rng.between(100, 2_500), Vec::new());
+    let every_ms = rng.skewed(300, 6_000);
+    let step_ms_max = rng.skewed(5, 5_000);
+    let mut at_ms = rng.between(100, 2_500);
+    let mut faults = Vec::new();
     while at_ms < heal_ms {
         let node = Victim::Node(1 + rng.below(u64::from(nodes)) as u32);
         let victim = if rng.chance(400) { Victim::Leader } else { node };
         let begins = if rng.chance(500) { in_a_burst(rng, bursts_ms) } else { at_ms };
-        faults.push(match rng.chance(steps_per_mille) {
-            true => {
-                let kind = FaultSpec::ClockStep(victim, rng.skewed(1, step_ms_max));
-                TimedFault { at_ms: begins, for_ms: 0, kind }
-            }
-            false => {
-                let for_ms = rng.between(100, 6_000).min(heal_ms - begins);
-                TimedFault { at_ms: begins, for_ms, kind: FaultSpec::ClockDrift(victim, drift(rng, DRIFT_PPM)) }
-            }
+        faults.push(if rng.chance(steps_per_mille) {
+            let kind = FaultSpec::ClockStep(victim, rng.skewed(1, step_ms_max));
+            TimedFault { at_ms: begins, for_ms: 0, kind }
+        } else {
+            let for_ms = rng.between(100, 6_000).min(heal_ms - begins);
+            TimedFault { at_ms: begins, for_ms, kind: FaultSpec::ClockDrift(victim, drift(rng, DRIFT_PPM)) }
         });
         at_ms += rng.between(1, 2 * every_ms);
     }

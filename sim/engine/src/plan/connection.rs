@@ -19,8 +19,10 @@ pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u6
     if weights.iter().all(|weight| *weight == 0) {
         return Vec::new();
     }
-    let (every_ms, for_ms_max) = (rng.skewed(200, 4_000), rng.skewed(50, 4_000));
-    let (mut at_ms, mut faults) = (rng.between(100, 2_500), Vec::new());
+    let every_ms = rng.skewed(200, 4_000);
+    let for_ms_max = rng.skewed(50, 4_000);
+    let mut at_ms = rng.between(100, 2_500);
+    let mut faults = Vec::new();
     while at_ms < heal_ms {
         let begins = if rng.chance(600) { in_a_burst(rng, bursts_ms) } else { at_ms };
         let for_ms = rng.skewed(20, for_ms_max).min(heal_ms - begins);
@@ -46,7 +48,8 @@ fn swizzle(rng: &mut SplitMix, nodes: u32, begins: u64, heal_ms: u64) -> Vec<Tim
     };
     let clogged: Vec<u32> = shuffled(rng);
     let freed: Vec<u32> = shuffled(rng);
-    let (clog_every, free_every) = (rng.skewed(1, 400), rng.skewed(1, 400));
+    let clog_every = rng.skewed(1, 400);
+    let free_every = rng.skewed(1, 400);
     let all_clogged = begins + clog_every * u64::from(count) + rng.skewed(1, 500);
     let clog = |(turn, node): (usize, &u32)| {
         let at_ms = (begins + clog_every * turn as u64).min(heal_ms);

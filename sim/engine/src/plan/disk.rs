@@ -166,7 +166,8 @@ pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u6
     }
     let every_ms = rng.skewed(300, 5_000);
     let for_ms_max = rng.skewed(100, 4_000);
-    let (mut at_ms, mut faults) = (rng.between(0, 2_500), Vec::new());
+    let mut at_ms = rng.between(0, 2_500);
+    let mut faults = Vec::new();
     while at_ms < heal_ms {
         let mut kind = draw_kind(rng, &weights, nodes);
         let away = force_snapshot(rng, &mut kind, nodes, heal_ms, bursts_ms);
@@ -215,7 +216,8 @@ fn force_snapshot(
     let victim = Victim::Node(1 + rng.below(u64::from(nodes)) as u32);
     if let DiskFault::CrashPoint { victim: whose, nth, point, .. } = kind {
         // The node's restart reaches the point first.
-        (*whose, *nth) = (victim, if point.is_of_every_start() { 2 } else { 1 });
+        *whose = victim;
+        *nth = if point.is_of_every_start() { 2 } else { 1 };
     }
     let begins = bursts_ms[rng.below(bursts_ms.len() as u64) as usize].saturating_sub(rng.below(200));
     let for_ms = rng.between(1_500, 6_000).min((heal_ms - begins).saturating_sub(500));

@@ -32,7 +32,8 @@ pub(super) fn draw(
     setup.disks_kib_per_s.resize(nodes as usize, 0);
     setup.disks_kib_per_s[node as usize - 1] = rng.between(LARGE_KIB_PER_S.0, LARGE_KIB_PER_S.1);
     setup.store_cache_bytes = setup.store_cache_bytes.max(64 << 10);
-    (setup.snapshot_every_entries, setup.keep_entries) = (rng.between(3, 20), rng.below(2));
+    setup.snapshot_every_entries = rng.between(3, 20);
+    setup.keep_entries = rng.below(2);
     // The node is down while the state grows.
     let away = rng.between(600, 1_500);
     let back = rng.between(away + 1_500, heal_ms - 500);
@@ -43,7 +44,8 @@ pub(super) fn draw(
     workload.bursts_ms.sort_unstable();
     workload.burst_ops =
         (rng.between(80, 200) / (u64::from(workload.clients) * workload.bursts_ms.len() as u64)) as u32 + 1;
-    (workload.read_per_mille, workload.delete_per_mille) = (100, 50);
+    workload.read_per_mille = 100;
+    workload.delete_per_mille = 50;
     // A conditional write whose condition fails writes nothing.
     workload.conditional_per_mille = 0;
     vec![TimedFault { at_ms: away, for_ms: back - away, kind: FaultSpec::Kill(Victim::Node(node)) }]

@@ -16,7 +16,8 @@ pub(super) fn draw(rng: &mut SplitMix, _: u32, heal_ms: u64, _: &[u64]) -> Vec<T
     let mut faults = Vec::new();
     let kinds = [FaultSpec::SlowLookUps(rng.skewed(50, DEAD_SERVER_MS)), FaultSpec::FailingLookUps];
     for kind in kinds {
-        let (begins, for_ms) = (rng.below(heal_ms), rng.skewed(100, heal_ms));
+        let begins = rng.below(heal_ms);
+        let for_ms = rng.skewed(100, heal_ms);
         if rng.chance(EACH_PER_MILLE) {
             faults.push(TimedFault { at_ms: begins.max(1), for_ms: for_ms.min(heal_ms - begins.max(1)), kind });
         }

@@ -84,7 +84,9 @@ impl RunPlan {
 
     /// Adapts the plan to a single node, which has no peer to recover lost data from.
     fn into_single_node(mut self) -> Self {
-        (self.nodes, self.spares, self.core) = (1, 0, Core::default());
+        self.nodes = 1;
+        self.spares = 0;
+        self.core = Core::default();
         // The last member can be neither removed nor replaced.
         self.setup.repairs = false;
         self.setup.clocks.truncate(1);
@@ -133,7 +135,8 @@ fn draw_absence(rng: &mut SplitMix, nodes: u32, heal_ms: u64, _: &[u64]) -> Vec<
         return Vec::new();
     }
     let node = 1 + rng.below(u64::from(nodes)) as u32;
-    let (at_ms, for_ms) = (rng.skewed(0, 100), rng.between(1_000, heal_ms / 2));
+    let at_ms = rng.skewed(0, 100);
+    let for_ms = rng.between(1_000, heal_ms / 2);
     vec![TimedFault { at_ms, for_ms, kind: FaultSpec::Kill(Victim::Node(node)) }]
 }
 
@@ -261,7 +264,8 @@ fn draw_faults(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u64]) 
     }
     let every_ms = rng.skewed(100, 3_000);
     let for_ms_max = if rng.chance(300) { rng.between(2_000, 6_000) } else { rng.skewed(50, 4_000) };
-    let (mut at_ms, mut faults) = (rng.between(100, 2_500), Vec::new());
+    let mut at_ms = rng.between(100, 2_500);
+    let mut faults = Vec::new();
     while at_ms < heal_ms {
         let kind = draw_kind(rng, &weights, nodes);
         let begins = if rng.chance(500) { in_a_burst(rng, bursts_ms) } else { at_ms };

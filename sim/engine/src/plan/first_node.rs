@@ -75,7 +75,8 @@ mod tests {
 
     #[test]
     fn some_dns_outages_and_lookups_outlast_the_wipe() {
-        let (mut outages, mut look_ups) = (0, 0);
+        let mut outages = 0;
+        let mut look_ups = 0;
         for plan in (0..5_000).map(RunPlan::draw).filter(|plan| plan.setup.others_join) {
             let loss_ms = plan.faults.last().expect("the first node is wiped").at_ms;
             for fault in plan.faults.iter().filter(|fault| is_outage(fault)) {

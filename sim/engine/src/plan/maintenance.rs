@@ -39,7 +39,9 @@ pub(super) fn draw(rng: &mut SplitMix, mut plan: RunPlan) -> RunPlan {
     let nodes = (0..plan.nodes).map(|next| 1 + (first + next) % plan.nodes);
     let member = |at_ms, for_ms, kind| TimedFault { at_ms, for_ms, kind: FaultSpec::Member(kind) };
     let restart = |at_ms, node| member(at_ms, STOPS_WITHIN_MS, MemberFault::Restart(Victim::Node(node)));
-    let (mut at_ms, mut faults, mut bursts_ms) = (rng.between(1_500, 2_500), Vec::new(), Vec::new());
+    let mut at_ms = rng.between(1_500, 2_500);
+    let mut faults = Vec::new();
+    let mut bursts_ms = Vec::new();
     match rng.below(4) {
         0 => {
             for node in nodes {
@@ -103,7 +105,8 @@ impl RunPlan {
         let changes_nothing =
             |kind: &FaultSpec| matches!(kind, FaultSpec::OtherFuture(_) | FaultSpec::Mistake(Mistake::Remove { .. }));
         let faults = self.faults.iter().filter(|fault| !changes_nothing(&fault.kind));
-        let (orderly, missing) = (faults.clone().filter(is_orderly).count(), faults.clone().filter(is_missing).count());
+        let orderly = faults.clone().filter(is_orderly).count();
+        let missing = faults.clone().filter(is_missing).count();
         let mut kinds = faults.clone().map(|fault| &fault.kind).peekable();
         let is_slow = kinds.peek().is_some() && kinds.all(|kind| *kind == FaultSpec::SlowCommand);
         let restarts = faults.clone().filter(|fault| fault.for_ms > 0).map(|fault| fault.at_ms);

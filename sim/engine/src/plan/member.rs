@@ -103,7 +103,8 @@ pub(super) fn draw(
     let weights = if weights.iter().all(|weight| *weight == 0) { vec![0, 1, 1, 0, 0, 0] } else { weights };
     let every_ms = rng.skewed(300, 3_000);
     let for_ms_max = rng.skewed(100, 4_000);
-    let (mut at_ms, mut faults) = (rng.between(800, 2_500), Vec::new());
+    let mut at_ms = rng.between(800, 2_500);
+    let mut faults = Vec::new();
     while at_ms < heal_ms {
         let kind = draw_kind(rng, &weights, nodes, nodes + spares);
         let begins = if rng.chance(400) { in_a_burst(rng, bursts_ms) } else { at_ms };
@@ -148,7 +149,8 @@ mod tests {
 
     #[test]
     fn every_class_is_drawn_and_spares_join() {
-        let (mut classes, mut joined) = (BTreeMap::new(), 0);
+        let mut classes = BTreeMap::new();
+        let mut joined = 0;
         let mut rng = SplitMix::new(1);
         for spares in (0..3).cycle().take(3_000) {
             let kind = draw_kind(&mut rng, &[1; CLASSES.len()], 3, 3 + spares);

@@ -211,7 +211,8 @@ fn draw_one(rng: &mut SplitMix, nodes: u32, heal_ms: u64, memory: bool) -> Drawn
 /// If both start at the same time, the copy may displace the node, whose rejection is then due later. A run that is
 /// long enough stays quiet until then.
 fn copy(rng: &mut SplitMix, drawn: &mut DrawnMistakes, node: u32, last: u64) {
-    let (first, running) = (SETTLED_MS + FAULT_FREE_MS, rng.chance(500));
+    let first = SETTLED_MS + FAULT_FREE_MS;
+    let running = rng.chance(500);
     let extension = if !running && first + DISPLACED_WITHIN_MS <= last { DISPLACED_WITHIN_MS } else { 0 };
     let at = rng.between(first, last - extension);
     drawn.add(at..at + FOUND_WITHIN_MS, FaultSpec::Mistake(Mistake::Copy { node, running }));
@@ -247,7 +248,8 @@ fn force_flag(rng: &mut SplitMix, drawn: &mut DrawnMistakes, nodes: u32, heal_ms
         0 => drawn.add(at..(at + rng.skewed(5, 1_500)).min(heal_ms), FaultSpec::KillAll),
         1 => drawn.add(at..(at + rng.skewed(5, 1_500)).min(heal_ms), FaultSpec::PowerLossAll),
         how => {
-            let (pause, for_ms_max) = (rng.skewed(10, 1_500), rng.skewed(10, 1_500));
+            let pause = rng.skewed(10, 1_500);
+            let for_ms_max = rng.skewed(10, 1_500);
             for victim in (1..=nodes).map(Victim::Node) {
                 let down = at.min(heal_ms)..(at + rng.between(5, for_ms_max)).min(heal_ms);
                 let kind = match how {
@@ -279,7 +281,8 @@ mod tests {
         let mut classes = BTreeMap::new();
         for seed in 0..3_000 {
             let mut rng = SplitMix::new(seed);
-            let (nodes, heal_ms) = (if rng.chance(500) { 3 } else { 5 }, rng.between(5_000, 15_000));
+            let nodes = if rng.chance(500) { 3 } else { 5 };
+            let heal_ms = rng.between(5_000, 15_000);
             let drawn = draw_one(&mut rng, nodes, heal_ms, seed % 10 == 0);
             let mistakes = drawn.faults.iter().filter_map(|fault| match fault.kind {
                 FaultSpec::Mistake(mistake) => Some((fault, mistake)),

@@ -429,8 +429,17 @@ pub fn fault_classes() -> Vec<&'static str> {
 impl RunPlan {
     /// A plan without faults, with the default settings and workload.
     pub fn new(seed: u64, nodes: u32, heal_ms: u64) -> Self {
-        let (setup, workload, faults, core) = Default::default();
-        Self { seed, nodes, spares: 0, heal_ms, canary: false, setup, workload, faults, core }
+        Self {
+            seed,
+            nodes,
+            spares: 0,
+            heal_ms,
+            canary: false,
+            setup: NodeSetup::default(),
+            workload: Workload::default(),
+            faults: Vec::new(),
+            core: Core::default(),
+        }
     }
 
     /// The same plan with the [`canary`](Self::canary) bug.
@@ -454,7 +463,8 @@ impl RunPlan {
     pub fn size(&self) -> String {
         let Workload { clients, bursts_ms, burst_ops, .. } = &self.workload;
         let permanent = self.core.outsiders.iter().filter(|(_, fault)| *fault != PermanentFault::AsItWas).count();
-        let (faults, bursts) = (self.faults.len() + permanent, bursts_ms.len());
+        let faults = self.faults.len() + permanent;
+        let bursts = bursts_ms.len();
         format!(
             "{faults} faults, {clients} clients, {bursts} bursts of {burst_ops} operations, {} nodes, {} ms",
             self.nodes, self.heal_ms
@@ -482,7 +492,8 @@ impl RunPlan {
 
     /// The longest fault-free period before the healing, in milliseconds.
     pub fn quiet_ms(&self) -> u64 {
-        let (mut longest, mut over) = (0, 0);
+        let mut longest = 0;
+        let mut over = 0;
         for fault in &self.faults {
             longest = longest.max(fault.at_ms.saturating_sub(over));
             over = over.max(fault.at_ms + fault.for_ms);

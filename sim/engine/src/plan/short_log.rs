@@ -16,7 +16,8 @@ pub(super) fn draw(rng: &mut SplitMix, plan: RunPlan) -> RunPlan {
         return plan;
     }
     let (down, successor) = two_nodes(rng, plan.nodes);
-    let (down_ms, burst_ms) = (rng.between(800, 1_500), rng.between(2_500, 3_500));
+    let down_ms = rng.between(800, 1_500);
+    let burst_ms = rng.between(2_500, 3_500);
     // The snapshot and the purge each wait for a round of the compaction task.
     let transfer_ms = burst_ms + rng.between(150, 400);
     let faults = vec![

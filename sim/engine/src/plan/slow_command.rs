@@ -29,9 +29,10 @@ pub(super) fn draw_crowd(rng: &mut SplitMix, plan: RunPlan) -> RunPlan {
         return plan;
     }
     let at_ms = rng.between(1_500, 2_500);
-    let (clients, burst_ops, for_ms) = match rng.chance(500) {
-        true => (rng.between(15, 20), rng.between(130, 160), rng.between(3_000, 4_000)),
-        false => (4, rng.between(850, 950), rng.between(9_000, 10_000)),
+    let (clients, burst_ops, for_ms) = if rng.chance(500) {
+        (rng.between(15, 20), rng.between(130, 160), rng.between(3_000, 4_000))
+    } else {
+        (4, rng.between(850, 950), rng.between(9_000, 10_000))
     };
     let workload = Workload {
         clients: clients as u32,
@@ -41,7 +42,7 @@ pub(super) fn draw_crowd(rng: &mut SplitMix, plan: RunPlan) -> RunPlan {
         crash_per_mille: 1_000,
         ..Workload::default()
     };
-    let (spares, heal_ms) = (0, at_ms + for_ms);
+    let heal_ms = at_ms + for_ms;
     let faults = vec![TimedFault { at_ms, for_ms, kind: FaultSpec::SlowCommand }];
-    RunPlan { spares, heal_ms, setup: NodeSetup::default(), workload, faults, core: Core::default(), ..plan }
+    RunPlan { spares: 0, heal_ms, setup: NodeSetup::default(), workload, faults, core: Core::default(), ..plan }
 }

@@ -35,7 +35,8 @@ struct LocalClock {
 impl LocalClock {
     fn local(&self, global: u64) -> i64 {
         let passed = global.saturating_sub(self.since_global).min(2 * NEVER) as i64;
-        let (whole, rest) = (passed / 1_000_000, passed % 1_000_000);
+        let whole = passed / 1_000_000;
+        let rest = passed % 1_000_000;
         self.since_local.saturating_add(passed + whole * self.drift_ppm + (rest * self.drift_ppm).div_euclid(1_000_000))
     }
 

@@ -152,10 +152,14 @@ impl World {
     /// gives another future. Clients are unaffected.
     pub fn fork_random<'a>(&self, machines: impl IntoIterator<Item = &'a Machine>, number: u64) {
         self.network.fork_random(number);
-        machines.into_iter().for_each(|machine| machine.drive().fork_random(number));
+        for machine in machines {
+            machine.drive().fork_random(number);
+        }
         // madsim's generator cannot be reseeded, but its output can be skipped.
         let mut skipped = [0; SKIPPED_BYTES];
-        (0..=number).for_each(|_| madsim::rand::thread_rng().fill_bytes(&mut skipped));
+        for _ in 0..=number {
+            madsim::rand::thread_rng().fill_bytes(&mut skipped);
+        }
     }
 
     /// The network, on which links can be broken and healed.
@@ -261,9 +265,10 @@ impl Machine {
         request: &dyn fmt::Display,
         task: impl Future<Output = ()> + Send + 'static,
     ) -> Option<JoinHandle<()>> {
-        match meter::is_on() {
-            true => self.spawn(OnThread::request(self.node(), request.to_string(), task)),
-            false => self.spawn(task),
+        if meter::is_on() {
+            self.spawn(OnThread::request(self.node(), request.to_string(), task))
+        } else {
+            self.spawn(task)
         }
     }
 
@@ -311,8 +316,8 @@ impl Machine {
     }
 
     fn event(&self, kind: &'static str) {
-        let (at, node) = (global_now(), self.0.node);
-        self.0.trace.event(Event { at, node, kind, subject: "", numbers: [0, 0], payload: &[] });
+        let at = global_now();
+        self.0.trace.event(Event { at, node: self.0.node, kind, subject: "", numbers: [0, 0], payload: &[] });
     }
 
     /// Sets the clock's drift in parts per million, at most [`DRIFT_PPM_MAX`]; negative for a slow clock. New processes
@@ -330,8 +335,11 @@ impl Machine {
     fn end(&self) {
         let id = {
             let mut process = self.process();
-            (process.running, process.paused) = (false, false);
-            process.uptimes.last_mut().into_iter().for_each(|last| last.end = last.end.min(global_now()));
+            process.running = false;
+            process.paused = false;
+            if let Some(last) = process.uptimes.last_mut() {
+                last.end = last.end.min(global_now());
+            }
             process.handle.id()
         };
         Handle::current().kill(id);

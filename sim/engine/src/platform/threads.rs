@@ -49,7 +49,8 @@ impl<T> OnThread<T> {
         };
         let task = self.request.as_deref().unwrap_or("a background task");
         if work.exceeds(work_max) {
-            let (work, work_max) = (format_work(work), format_work(work_max));
+            let work = format_work(work);
+            let work_max = format_work(work_max);
             let what =
                 format!("one poll on the {name} thread of n{node} visited {work}; the limit is {work_max}: {task}");
             meter::report(Violation::new(property, what, []));
@@ -57,7 +58,8 @@ impl<T> OnThread<T> {
         if let Some((memory, bytes_max)) = self.memory.as_ref().zip(costs.request_bytes_max)
             && memory.peak() > bytes_max
         {
-            let (peak, bytes_max) = (group_digits(memory.peak()), group_digits(bytes_max));
+            let peak = group_digits(memory.peak());
+            let bytes_max = group_digits(bytes_max);
             let what = format!("a request held {peak} bytes of n{node}'s state; the limit is {bytes_max}: {task}");
             meter::report(Violation::new(REQUEST_MEMORY_IS_BOUNDED, what, []));
         }
@@ -136,7 +138,8 @@ pub(super) fn run_publishing(worker: &str, publish: impl FnOnce()) {
     let step = MeteredStep { thread: Some(SimThread::Consensus(0)), ..MeteredStep::default() };
     let ((), MeteredStep { work, .. }) = meter::measure(step, publish);
     if work.exceeds(costs.consensus_poll_max) {
-        let (work, work_max) = (format_work(work), format_work(costs.consensus_poll_max));
+        let work = format_work(work);
+        let work_max = format_work(costs.consensus_poll_max);
         let what = format!("the thread `{worker}` visited {work} under a lock of consensus; the limit is {work_max}");
         meter::report(Violation::new(CONSENSUS_POLL_IS_BOUNDED, what, []));
     }
@@ -199,9 +202,14 @@ mod tests {
         let violations = |together: u64| {
             run(1, move || async move {
                 let found = Arc::new(Mutex::new(Vec::new()));
-                let (costs, report) = (Costs { request_bytes_max: Some(90), ..Costs::default() }, found.clone());
+                let costs = Costs { request_bytes_max: Some(90), ..Costs::default() };
+                let report = found.clone();
                 meter::start(costs, move |violation| report.lock().unwrap().push(violation.property));
-                let reads = async move { (0..5).for_each(|_| drop(read(together))) };
+                let reads = async move {
+                    for _ in 0..5 {
+                        drop(read(together));
+                    }
+                };
                 OnThread::request(1, "a read".to_owned(), reads).await;
                 found.lock().unwrap().clone()
             })

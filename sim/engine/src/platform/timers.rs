@@ -72,7 +72,9 @@ pub(super) async fn with_timers<T>(main: impl Future<Output = T>) -> T {
 
 /// Wakes all sleeping tasks, which then compute their deadlines again.
 pub(super) fn wake_all() {
-    QUEUE.with_borrow_mut(|queue| std::mem::take(&mut queue.wakers)).into_values().for_each(Waker::wake);
+    for waker in QUEUE.with_borrow_mut(|queue| std::mem::take(&mut queue.wakers)).into_values() {
+        waker.wake();
+    }
 }
 
 async fn fire_timers() {

@@ -38,10 +38,18 @@ pub(super) fn operations(recorded: &[Recorded], revisions: &[Option<u64>]) -> Ve
         let outcome = match event.kind {
             "client invoke" => {
                 let revision = revisions.get(index as usize).copied().flatten();
-                let (op, node, invoked) = (event.subject.clone(), event.node, event.at);
-                let (response, index) = (String::new(), index as usize);
                 let outcome = "open";
-                all.push(OpRecord { client, index, node, invoked, completed: None, op, outcome, response, revision });
+                all.push(OpRecord {
+                    client,
+                    index: index as usize,
+                    node: event.node,
+                    invoked: event.at,
+                    completed: None,
+                    op: event.subject.clone(),
+                    outcome,
+                    response: String::new(),
+                    revision,
+                });
                 continue;
             }
             "client ok" => "ok",
@@ -51,7 +59,9 @@ pub(super) fn operations(recorded: &[Recorded], revisions: &[Option<u64>]) -> Ve
         };
         let record = all.iter_mut().rev().find(|record| (record.client, record.index) == (client, index as usize));
         if let Some(record) = record {
-            (record.completed, record.outcome, record.response) = (Some(event.at), outcome, event.subject.clone());
+            record.completed = Some(event.at);
+            record.outcome = outcome;
+            record.response = event.subject.clone();
         }
     }
     all
@@ -113,7 +123,8 @@ pub(super) fn diagnose(violation: &Violation, found: u64, run: &RunData<'_>) -> 
     let from = marked.iter().map(|record| record.invoked).chain(moments.iter().map(|(_, at)| *at)).min();
     let to = marked.iter().map(|record| record.completed.unwrap_or(record.invoked));
     let to = to.chain(moments.iter().map(|(_, at)| *at)).max();
-    let (from, to) = (from.unwrap_or(found), to.unwrap_or(found));
+    let from = from.unwrap_or(found);
+    let to = to.unwrap_or(found);
     let margin = MARGIN.max((to - from) / 6);
     let mut narrative = describe_conflict(&marked, run.lanes);
     narrative.extend(moments.iter().map(|(node, at)| (moment(*node, *at, run.lanes), vec![], Some(*at))));
@@ -249,9 +260,11 @@ fn lag_sentence(node: u32, at: u64, lanes: &[NodeLane]) -> String {
 /// A sentence if an operation that began after another had ended saw an older state than that one.
 fn contradiction(first: &OpRecord, second: &OpRecord) -> Option<String> {
     let ended = first.completed.filter(|ended| *ended < second.invoked && first.outcome == "ok")?;
-    let (old, new) = (first.revision?, second.revision?);
+    let old = first.revision?;
+    let new = second.revision?;
     let gap = (second.invoked - ended) as f64 / 1e6;
-    let (a, b) = (first.index, second.index);
+    let a = first.index;
+    let b = second.index;
     (new < old).then(|| {
         format!(
             "#{a} completed at revision {old}, {gap:.3} ms before #{b} started. Yet #{b} \
@@ -283,7 +296,8 @@ const PUNCTUATION: [char; 5] = [',', ')', ';', ':', '.'];
 /// Also with names instead of Raft's ids, and seconds instead of nanoseconds.
 fn readable(explanation: &str, names: &NamesById) -> (String, Vec<(u32, u64)>) {
     let words: Vec<&str> = explanation.split(' ').collect();
-    let (mut text, mut moments): (Vec<String>, Vec<_>) = (Vec::new(), Vec::new());
+    let mut text: Vec<String> = Vec::new();
+    let mut moments: Vec<_> = Vec::new();
     let mut at = 0;
     while let Some(word) = words.get(at) {
         let number = |ahead: usize| words.get(at + ahead)?.trim_end_matches(PUNCTUATION).parse::<u64>().ok();
@@ -326,9 +340,18 @@ mod tests {
     use crate::timeline::lanes::RaftSample;
 
     fn op_record(index: usize, node: u32, (invoked, completed): (u64, u64), revision: u64) -> OpRecord {
-        let (op, response) = ("get k".to_owned(), format!("v at revision {revision}"));
-        let (completed, revision) = (Some(completed), Some(revision));
-        OpRecord { client: 1, index, node, invoked, completed, op, outcome: "ok", response, revision }
+        let response = format!("v at revision {revision}");
+        OpRecord {
+            client: 1,
+            index,
+            node,
+            invoked,
+            completed: Some(completed),
+            op: "get k".to_owned(),
+            outcome: "ok",
+            response,
+            revision: Some(revision),
+        }
     }
 
     fn leads(at: u64, term: u64) -> NodeLane {
@@ -340,7 +363,8 @@ mod tests {
     fn stale_read_report_names_the_leaders() {
         let all = [op_record(3, 2, (1_000_000, 2_000_000), 8), op_record(4, 1, (5_000_000, 6_000_000), 7)];
         let violation = Violation::new("real-time order", "4 after 3".to_owned(), [3, 4]);
-        let (lanes, applied) = ([leads(0, 1), leads(500_000, 2)], ReplicaResponses::new());
+        let lanes = [leads(0, 1), leads(500_000, 2)];
+        let applied = ReplicaResponses::new();
         let diagnosis = diagnose(
             &violation,
             9,

@@ -114,7 +114,8 @@ pub(super) fn lanes(recorded: &[Recorded], nodes: u32, end: u64) -> Vec<NodeLane
 
 fn lane<'a>(events: impl Iterator<Item = &'a Recorded>, numbers: &BTreeMap<u64, u32>, end: u64) -> NodeLane {
     let mut lane = NodeLane::default();
-    let (mut state, mut paused) = ((0, ProcessState::Down), None);
+    let mut state = (0, ProcessState::Down);
+    let mut paused = None;
     for event in events {
         let next = match event.kind {
             "process boot" => ProcessState::Booting,
@@ -177,7 +178,8 @@ pub(super) fn links(recorded: &[Recorded], end: u64) -> Vec<TimeSpan<(u32, u32, 
         TimeSpan { from: since, to: until, what }
     };
     for event in recorded.iter().filter(|event| event.kind == "net link") {
-        let ([to, how], from) = (event.numbers, event.node);
+        let [to, how] = event.numbers;
+        let from = event.node;
         let link = (from, to as u32);
         spans.extend(open.remove(&link).map(|since| span(link, since, event.at)));
         if how != 0 {

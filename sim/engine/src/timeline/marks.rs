@@ -110,10 +110,12 @@ pub(super) fn mark(event: &Recorded) -> Option<EventMark> {
 pub(super) fn progress_marks(lanes: &[NodeLane]) -> impl Iterator<Item = EventMark> {
     (1..).zip(lanes).flat_map(|(number, lane): (u32, &NodeLane)| {
         let pairs = lane.progress.windows(2).flat_map(move |pair| {
-            let (before, now) = (&pair[0], &pair[1]);
+            let before = &pair[0];
+            let now = &pair[1];
             let row = |kind, text: String, weight| {
-                let (at, since, node) = (now.at, now.at, number);
-                EventMark { at, node, group: "raft", kind, text, weight, since }
+                let at = now.at;
+                let since = now.at;
+                EventMark { at, node: number, group: "raft", kind, text, weight, since }
             };
             let mut rows = Vec::new();
             if now.role.is_empty() {

@@ -134,8 +134,17 @@ impl MessageAssembler {
             };
             let stream = self.streams.entry((connection, dials)).or_default();
             stream.waiting.push_back((self.messages.len(), up_to));
-            let (sent, ended, status) = (event.at, event.at, DeliveryStatus::InFlight);
-            self.messages.push(TracedMessage { from, to, sent, ended, status, bytes, summary });
+            let sent = event.at;
+            let ended = event.at;
+            self.messages.push(TracedMessage {
+                from,
+                to,
+                sent,
+                ended,
+                status: DeliveryStatus::InFlight,
+                bytes,
+                summary,
+            });
             self.connections.push(connection);
         }
     }
@@ -162,7 +171,8 @@ impl MessageAssembler {
         stream.delivered += bytes;
         while let Some((index, _)) = stream.waiting.pop_front_if(|(_, up_to)| *up_to <= stream.delivered) {
             let message = &mut self.messages[index];
-            (message.ended, message.status) = (event.at, DeliveryStatus::Arrived);
+            message.ended = event.at;
+            message.status = DeliveryStatus::Arrived;
         }
     }
 
@@ -191,12 +201,13 @@ impl FrameStream {
     /// one piece.
     fn next(&mut self) -> Option<(Option<Frame>, u64, u64)> {
         let before = self.unread.len();
-        let frame = match self.garbled {
-            true => None,
-            false => decode_frame(&mut self.unread, FRAME_BYTES_MAX).unwrap_or_else(|_| {
+        let frame = if self.garbled {
+            None
+        } else {
+            decode_frame(&mut self.unread, FRAME_BYTES_MAX).unwrap_or_else(|_| {
                 self.garbled = true;
                 None
-            }),
+            })
         };
         if self.garbled {
             self.unread.clear();

@@ -37,7 +37,8 @@ impl RecordedRun {
         let differences = events.iter().find(|event| event.kind == REPLICAS_DIFFER).map(|event| event.subject.clone());
         // After this time the machines are only shut down.
         events.retain(|event| event.at < end);
-        let (names, lanes) = (names(&events), lanes(&events, report.plan.machines(), end));
+        let names = names(&events);
+        let lanes = lanes(&events, report.plan.machines(), end);
         let closed = links(&events, end);
         let is_closed = |from, to, sent, ended| {
             closed.iter().any(|span| (span.what.0, span.what.1) == (from, to) && span.from < ended && span.to > sent)

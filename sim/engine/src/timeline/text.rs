@@ -63,14 +63,17 @@ fn rows(run: &RecordedRun, diagnosis: &RunDiagnosis, decided: Option<(u64, u64)>
         mark.kind == "apply" && commands.iter().any(|command| mark.text.contains(&format!(": {command} →")))
     };
     let mut rows: Vec<EventMark> = run.marks().filter(|mark| mark.at <= to).collect();
-    rows.iter_mut().filter(|mark| applied(mark)).for_each(|mark| mark.weight = 2);
+    for mark in rows.iter_mut().filter(|mark| applied(mark)) {
+        mark.weight = 2;
+    }
     rows.extend(run.events.iter().filter(|event| event.kind == "fault" && event.at <= to).map(|event| {
         let lasts = if event.numbers[0] == 0 { String::new() } else { format!(", for {} ms", event.numbers[0]) };
         let text = format!("FAULT {}{lasts}", event.subject);
         EventMark { at: event.at, node: 0, group: "fault", kind: "fault", text, weight: 3, since: event.at }
     }));
     rows.extend(run.operations.iter().filter(|record| marked.contains(&record.index)).map(|record| {
-        let (op, at) = (shorten(&collapse_runs(&record.op), 60), record.completed.unwrap_or(record.invoked));
+        let op = shorten(&collapse_runs(&record.op), 60);
+        let at = record.completed.unwrap_or(record.invoked);
         let response = shorten(&collapse_runs(&record.response), 80);
         let response = if response == record.outcome { response } else { format!("{} {response}", record.outcome) };
         let text = format!("#{} {op} → {response}", record.index);

@@ -240,7 +240,8 @@ fn append_response(response: &AppendResponse, names: &NamesById, is_heartbeat: b
 
 fn vote_request(request: &VoteRequest, names: &NamesById) -> String {
     let transfer = if request.leadership_transfer { ", after a leadership transfer" } else { "" };
-    let (term, who) = (request.vote.term, name(request.vote.node, names));
+    let term = request.vote.term;
+    let who = name(request.vote.node, names);
     format!("{who} for term {term}, log up to {}{transfer}", id(request.last_log_id))
 }
 
@@ -255,9 +256,10 @@ fn from_leader(vote: &Vote, names: &NamesById) -> String {
 
 fn vote_text(vote: &Vote, names: &NamesById) -> String {
     let who = name(vote.node, names);
-    match vote.committed {
-        true => format!("{who} leads term {}", vote.term),
-        false => format!("voted for {who} in term {}", vote.term),
+    if vote.committed {
+        format!("{who} leads term {}", vote.term)
+    } else {
+        format!("voted for {who} in term {}", vote.term)
     }
 }
 

@@ -67,7 +67,8 @@ impl StateMachine for Bank {
             return Bytes::from_static(b"no");
         }
         assert!(amount < 80 || self.0 != Bug::Panic, "so much");
-        let (left, right) = (balance(state, from), balance(state, to));
+        let left = balance(state, from);
+        let right = balance(state, to);
         set(state, from, left.saturating_sub(amount));
         if self.0 != Bug::LostUpdate || !right.is_multiple_of(7) {
             set(state, to, right + amount);
@@ -111,7 +112,9 @@ impl Trial for BankClients {
             0..2 => TrialOp::Read(None),
             2..4 => TrialOp::Read(Some(rng.below(ACCOUNTS))),
             _ => {
-                let (from, to, amount) = (rng.below(ACCOUNTS), rng.below(ACCOUNTS), rng.below(90));
+                let from = rng.below(ACCOUNTS);
+                let to = rng.below(ACCOUNTS);
+                let amount = rng.below(90);
                 TrialOp::Write(format!("{from} {to} {amount}").into())
             }
         }
@@ -179,14 +182,16 @@ fn a_bank_that_is_not_deterministic_is_found_and_replays() {
         let (property, seed) = found(bug, 20);
         assert_eq!(property, STATE_MACHINE_EQUALITY, "{bug:?}");
         let once = || run_plan(&TrialSubject::new(BankClients(bug)), &RunPlan::draw(seed), 0);
-        let (one, other) = (once(), once());
+        let one = once();
+        let other = once();
         assert_eq!((one.hash, &one.violation), (other.hash, &other.violation), "{bug:?}");
     }
 }
 
 #[test]
 fn the_accounts_in_which_replicas_differ_are_named() {
-    let (subject, plan) = (TrialSubject::new(BankClients(Bug::HashOrder)), RunPlan::draw(found(Bug::HashOrder, 20).1));
+    let subject = TrialSubject::new(BankClients(Bug::HashOrder));
+    let plan = RunPlan::draw(found(Bug::HashOrder, 20).1);
     let (report, recorded) = record_plan(&subject, &plan);
     assert_eq!(report.hash, run_plan(&subject, &plan, 0).hash, "a recording is the same run");
     let (text, page) = text_and_html::<TrialSubject<BankClients>>(&report, recorded, None, &[]);
@@ -201,7 +206,8 @@ fn a_bank_that_panics_is_found_and_replays() {
     let (property, seed) = found(Bug::Panic, 20);
     assert_eq!(property, NO_PANIC);
     let once = || run_plan(&TrialSubject::new(BankClients(Bug::Panic)), &RunPlan::draw(seed), 0);
-    let (one, other) = (once(), once());
+    let one = once();
+    let other = once();
     assert!(one.events > 100, "{} events", one.events);
     assert_eq!((one.hash, one.events, &one.violation), (other.hash, other.events, &other.violation));
 }

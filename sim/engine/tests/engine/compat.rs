@@ -12,8 +12,17 @@ use crate::cost::limited;
 fn literal() -> Plan {
     let setup = Setup { heartbeat_ms: 60, ..Setup::default() };
     let faults = vec![Fault { at_ms: 1_000, for_ms: 100, kind: FaultKind::Kill(Victim::Leader) }];
-    let (workload, core) = (Workload::default(), Core::default());
-    Plan { seed: 1, nodes: 3, spares: 0, heal_ms: 2_000, canary: false, setup, workload, faults, core }
+    Plan {
+        seed: 1,
+        nodes: 3,
+        spares: 0,
+        heal_ms: 2_000,
+        canary: false,
+        setup,
+        workload: Workload::default(),
+        faults,
+        core: Core::default(),
+    }
 }
 
 #[test]

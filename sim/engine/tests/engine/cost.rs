@@ -35,7 +35,11 @@ impl StateMachine for List {
     fn apply(&self, _: &Context, command: Command, state: &mut State<'_>) -> u64 {
         let len = ITEMS.last(state).map_or(0, |(last, ())| last + 1);
         match command {
-            Command::Append => (len..len + BATCH).for_each(|item| ITEMS.insert(state, &item, &())),
+            Command::Append => {
+                for item in len..len + BATCH {
+                    ITEMS.insert(state, &item, &());
+                }
+            }
             Command::Count if self.counts_by_scan => return ITEMS.iter(state).count() as u64,
             Command::Count => {}
         }

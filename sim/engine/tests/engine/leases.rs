@@ -75,9 +75,10 @@ impl TypedTrial for LeaseClients {
     }
 
     fn draw(&self, rng: &mut SplitMix) -> Command {
-        match rng.chance(600) {
-            true => Command::Take { lease: rng.below(6) as u8, lasts_ms: rng.skewed(50, 3_000) },
-            false => Command::List,
+        if rng.chance(600) {
+            Command::Take { lease: rng.below(6) as u8, lasts_ms: rng.skewed(50, 3_000) }
+        } else {
+            Command::List
         }
     }
 

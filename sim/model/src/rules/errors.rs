@@ -44,7 +44,8 @@ mod tests {
         for (node_index, violated) in [(0, None), (1, Some(DOCUMENTED))] {
             let mut run = TestRun::new();
             let call = run.call_with(Request::Lock(LockRequest::Get { name: "a".into() }), Outcome::DiskFull);
-            (call.protocol, call.node_index) = (Protocol::Rest, node_index);
+            call.protocol = Protocol::Rest;
+            call.node_index = node_index;
             assert_eq!(run.violated(), violated);
         }
     }

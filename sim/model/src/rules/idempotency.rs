@@ -37,7 +37,8 @@ struct Attempt {
 
 /// Checks the attempts of each idempotent write against each other, and merges them into one call.
 pub(super) fn merge_attempts(run: &Run<'_>, coverage: &mut Coverage) -> Result<Vec<Call>, Violation> {
-    let (mut calls, mut by_key) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    let mut calls = Vec::new();
+    let mut by_key = BTreeMap::<_, Vec<_>>::new();
     for call in run.calls {
         match (&call.idempotency_key, &call.request) {
             (_, request) if matches!(request.semantics(), Semantics::Compound { .. }) => calls.push(call.clone()),
@@ -86,16 +87,20 @@ fn merge(mut attempts: Vec<Attempt>, coverage: &mut Coverage) -> Result<Vec<Call
         attempt.is_unknown()
             && own.any(|(other, it)| it.is_recorded() || (other < index && it.is_unknown() && is_same(it)))
     };
-    let resolve = |(index, it): (usize, &Attempt)| match is_superseded(index, it) {
-        true => Call { outcome: Outcome::NotApplied, ..it.call.clone() },
-        false => it.call.clone(),
+    let resolve = |(index, it): (usize, &Attempt)| {
+        if is_superseded(index, it) {
+            Call { outcome: Outcome::NotApplied, ..it.call.clone() }
+        } else {
+            it.call.clone()
+        }
     };
     Ok(firsts.iter().enumerate().map(resolve).collect())
 }
 
 /// Finds the attempt whose record a retry has met. If its outcome was unknown, it gets that of the retry.
 fn check_retry(retry: &Attempt, firsts: &mut Vec<Attempt>, coverage: &mut Coverage) -> Result<(), Violation> {
-    let (call, is_replayed) = (&retry.call, retry.call.is_replayed);
+    let call = &retry.call;
+    let is_replayed = retry.call.is_replayed;
     let is_miss = matches!(call.response(), Some(Response::Kv(KvResponse::ConditionFailed { .. })));
     coverage.add(REPLAYED_MISS, is_miss.into());
     coverage.add(REUSED, (!is_replayed).into());
@@ -222,8 +227,11 @@ mod tests {
             let mut run = TestRun::new();
             run.call(put("a", "1")).outcome = first;
             let retry = if is_executed { run.call(put("a", value)) } else { run.call_with(put("a", value), reused()) };
-            (retry.outcome, retry.is_replayed) = (outcome, is_replayed);
-            run.calls.iter_mut().for_each(|call| call.idempotency_key = Some("k".into()));
+            retry.outcome = outcome;
+            retry.is_replayed = is_replayed;
+            for call in &mut run.calls {
+                call.idempotency_key = Some("k".into());
+            }
             assert_eq!(run.violated(), violated, "case {case}");
         }
     }

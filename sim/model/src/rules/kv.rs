@@ -84,7 +84,8 @@ pub(super) fn is_overtaken(run: &Run<'_>, call: &Call) -> bool {
 
 /// The chunks of a stream that has failed are a part of one result. A 410 names a revision at which the history began.
 fn check_messages(run: &Run<'_>, call: &Call, request: &KvRequest) -> Result<(), Violation> {
-    let (mut chunks, mut states) = (Vec::new(), run.timeline.window(call).map(|step| &run.timeline.steps[step].state));
+    let mut chunks = Vec::new();
+    let mut states = run.timeline.window(call).map(|step| &run.timeline.steps[step].state);
     for (_, message) in call.messages.iter().filter(|_| call.response().is_none()) {
         match message {
             Response::Kv(KvResponse::Range(chunk)) => chunks.extend(&chunk.kvs),
@@ -99,9 +100,10 @@ fn check_messages(run: &Run<'_>, call: &Call, request: &KvRequest) -> Result<(),
         Ok(KvResponse::Range(all)) => all.kvs.iter().take(chunks.len()).eq(chunks.clone()),
         _ => false,
     };
-    match chunks.is_empty() || states.any(starts_result) {
-        true => Ok(()),
-        false => Err(call.violates(READS_FOLLOW, format!("no result of this range starts with its chunks {chunks:?}"))),
+    if chunks.is_empty() || states.any(starts_result) {
+        Ok(())
+    } else {
+        Err(call.violates(READS_FOLLOW, format!("no result of this range starts with its chunks {chunks:?}")))
     }
 }
 
@@ -120,7 +122,9 @@ fn check_page_size(run: &Run<'_>, call: &Call, request: &KvRequest, coverage: &m
     let items_max = limit.unwrap_or(options.page_items_default);
     let bytes_max = if items_max == usize::MAX { usize::MAX } else { options.page_bytes_max };
     let sizes = kvs.iter().map(|kv| kv.key.len() + kv.value.len()).chain(prefixes.iter().map(|prefix| prefix.len()));
-    let (items, bytes, largest) = (sizes.clone().count(), sizes.clone().sum::<usize>(), sizes.max().unwrap_or(0));
+    let items = sizes.clone().count();
+    let bytes = sizes.clone().sum::<usize>();
+    let largest = sizes.max().unwrap_or(0);
     let is_cut = has_next && items < items_max;
     coverage.add(FULL_PAGES, is_cut.into());
     if items > items_max || bytes - largest > bytes_max || (is_cut && bytes + items * ITEM_OVERHEAD_BYTES <= bytes_max)
@@ -143,9 +147,10 @@ fn check_own_write(run: &Run<'_>, write: &Call, read: &Call, coverage: &mut Cove
         && (write.completed_ns <= read.sent_ns && read.completed_ns < write.completed_ns + OWN_WRITE_WAIT_NS);
     let applied = run.timeline.steps[run.timeline.at_index(read.node_index)].state.mvcc.revision;
     coverage.add(OWN_WRITES, (applies && applied < written.revision()).into());
-    match applies && seen.revision() < written.revision() {
-        true => Err(read.violates(READ_YOUR_WRITES, format!("its node had acknowledged {write}"))),
-        false => Ok(()),
+    if applies && seen.revision() < written.revision() {
+        Err(read.violates(READ_YOUR_WRITES, format!("its node had acknowledged {write}")))
+    } else {
+        Ok(())
     }
 }
 
@@ -198,7 +203,8 @@ mod tests {
             let outdated = run.commit(read.clone());
             run.call(put("a", "1")).protocol = protocol;
             let call = run.call_with(read, outdated);
-            (call.operation, call.node_index) = (0, 1);
+            call.operation = 0;
+            call.node_index = 1;
             assert_eq!(run.violated(), violated);
         }
     }
@@ -225,7 +231,9 @@ mod tests {
         let list = |limit| Request::from(KvRequest::List(List { limit: Some(limit), ..List::default() }));
         for (requested, got, violated) in [(2, 2, None), (2, 1, Some(PAGES_ARE_BOUNDED)), (1, 2, Some(READS_FOLLOW))] {
             let mut run = TestRun::new();
-            ["a", "b", "c"].into_iter().for_each(|key| _ = run.call(put(key, "1")));
+            for key in ["a", "b", "c"] {
+                run.call(put(key, "1"));
+            }
             run.call(list(got)).request = list(requested);
             assert_eq!(run.violated(), violated);
         }

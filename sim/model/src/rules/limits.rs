@@ -84,7 +84,8 @@ pub(super) fn may_reject(run: &Run<'_>, call: &Call) -> bool {
         return run.timeline.steps[*run.timeline.window(call).start()].context.version < HISTORY_VERSION;
     }
     let (Request::Kv(request), Outcome::Rejected(rejection)) = (&call.request, &call.outcome) else { return false };
-    let (node, txn) = (run.environment.node(call.node), request.as_txn());
+    let node = run.environment.node(call.node);
+    let txn = request.as_txn();
     let in_some_state = |holds: &dyn Fn(&State) -> bool| {
         run.timeline.steps[run.timeline.window(call)].iter().any(|step| holds(&step.state))
     };
@@ -145,7 +146,8 @@ fn may_exceed_budget(state: &State, txn: &Txn) -> bool {
 }
 
 fn may_exceed_read_budget(state: &State, txn: &Txn) -> bool {
-    let (limits, work) = (state.settings.limits(), state.work(txn).most);
+    let limits = state.settings.limits();
+    let work = state.work(txn).most;
     let is_small = work.rows == 0;
     work.rows / READ_ONLY_FACTOR >= limits.txn_rows_max
         || work.bytes / READ_ONLY_FACTOR >= limits.txn_bytes_max

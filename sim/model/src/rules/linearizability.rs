@@ -121,7 +121,8 @@ impl AtomicCall<'_> {
     /// Tries the states with the revision of the response first.
     fn observes_some_state(&self) -> bool {
         let is_likely = |step: &usize| self.returns_revision_of(*step);
-        let (likely, others) = (self.window.clone().filter(is_likely), self.window.clone().filter(|it| !is_likely(it)));
+        let likely = self.window.clone().filter(is_likely);
+        let others = self.window.clone().filter(|it| !is_likely(it));
         likely.chain(others).any(|step| self.observes(step))
     }
 
@@ -141,7 +142,8 @@ impl AtomicCall<'_> {
     }
 
     fn fits(&self, step: usize) -> bool {
-        let (before, after) = (&self.timeline.steps[step - 1], &self.timeline.steps[step]);
+        let before = &self.timeline.steps[step - 1];
+        let after = &self.timeline.steps[step];
         after.request.is_some() && self.has_revision_of(step) && self.leads(&before.state, &after.context, &after.state)
     }
 
@@ -180,7 +182,8 @@ impl AtomicCall<'_> {
 
     /// The violation of a completed call that has neither a state nor a step.
     fn unexplained(&self) -> Violation {
-        let (steps, call) = (&self.timeline.steps, self.call);
+        let steps = &self.timeline.steps;
+        let call = self.call;
         let [first, last] = [self.window.start(), self.window.end()].map(|step| steps[*step].index);
         let elsewhere = (0..steps.len()).rev().find(|step| self.observes(*step) || (*step > 0 && self.fits(*step)));
         let (property, why) = match (elsewhere, call.response()) {
@@ -248,7 +251,9 @@ mod tests {
         ];
         for (number, (change, violated)) in cases.into_iter().enumerate() {
             let mut run = TestRun::new();
-            [put("a", "1"), get("a"), put("a", "2")].into_iter().for_each(|request| _ = run.call(request));
+            for request in [put("a", "1"), get("a"), put("a", "2")] {
+                run.call(request);
+            }
             change(&mut run);
             assert_eq!(run.violated(), violated, "case {number}");
         }

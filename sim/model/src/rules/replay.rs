@@ -14,7 +14,8 @@ use crate::timeline::{Step, Timeline};
 
 pub(super) fn replay(log: &[Entry], coverage: &mut Coverage) -> Result<Timeline, Violation> {
     let mut timeline = Timeline { steps: vec![Step::default()] };
-    let (mut compactions, mut storage) = (Compactions::default(), Storage::default());
+    let mut compactions = Compactions::default();
+    let mut storage = Storage::default();
     for entry in log {
         let context = Context { time: entry.time, version: entry.version, new_lease: leases::granted_by(entry) };
         let step = |request, state| {
@@ -35,7 +36,9 @@ pub(super) fn replay(log: &[Entry], coverage: &mut Coverage) -> Result<Timeline,
         timeline.steps.push(step(request, state));
         timeline.steps.extend((after != *timeline.last()).then(|| step(None, after)));
         if matches!(entry.command, Command::Restore) {
-            timeline.steps.iter_mut().for_each(|step| step.request = None);
+            for step in &mut timeline.steps {
+                step.request = None;
+            }
         }
     }
     Ok(timeline)
@@ -67,10 +70,12 @@ fn apply(state: &State, context: &Context, entry: &Entry, coverage: &mut Coverag
 fn check_revisions(State { mvcc, .. }: &State, entry: &Entry) -> Result<(), Violation> {
     // Without a history, only the current revision is readable.
     let oldest = if mvcc.cluster.is_some() { mvcc.compacted } else { mvcc.revision };
-    let (expected, observed) = (oldest..=mvcc.revision, entry.observed.compacted..=entry.observed.revision);
-    match observed == expected {
-        true => Ok(()),
-        false => Err(deviates(entry, &format!("the store has the revisions {observed:?}, the model {expected:?}"))),
+    let expected = oldest..=mvcc.revision;
+    let observed = entry.observed.compacted..=entry.observed.revision;
+    if observed == expected {
+        Ok(())
+    } else {
+        Err(deviates(entry, &format!("the store has the revisions {observed:?}, the model {expected:?}")))
     }
 }
 

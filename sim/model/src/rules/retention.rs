@@ -57,7 +57,8 @@ impl Compactions {
             Command::Init { cluster } if state.mvcc.cluster != Some(cluster) => return Ok(state),
             _ => {}
         }
-        let (retention, compacted) = (state.settings.retention, entry.observed.compacted);
+        let retention = state.settings.retention;
+        let compacted = entry.observed.compacted;
         let violation = |property, what: String| {
             let at = format!("at index {} and {:?}, with {retention:?}", entry.index, entry.time);
             Violation::new(property, format!("{at}, the history begins at revision {compacted}: {what}"), [])
@@ -92,9 +93,12 @@ impl Compactions {
 
     /// Only what was written under the current limit counts: older marks can be far apart.
     fn check_size(&mut self, state: &State, entry: &Entry) -> Result<(), String> {
-        let (limit, revision) = (state.settings.retention.keep_bytes, state.mvcc.revision);
+        let limit = state.settings.retention.keep_bytes;
+        let revision = state.mvcc.revision;
         if limit != self.size_limit.0 || entry.version < BUDGET_VERSION {
-            (self.size_limit, self.last_chance, self.burst_bytes) = ((limit, revision), revision, 0);
+            self.size_limit = (limit, revision);
+            self.last_chance = revision;
+            self.burst_bytes = 0;
         }
         if limit == 0 || limit >= Retention::default().keep_bytes {
             return Ok(());
@@ -102,16 +106,18 @@ impl Compactions {
         let since = std::mem::replace(&mut self.last_chance, revision);
         self.burst_bytes = self.burst_bytes.max(history_bytes(state, since, CHANGE_BYTES_MIN));
         let bytes = history_bytes(state, state.mvcc.compacted.max(self.size_limit.1), CHANGE_BYTES_MIN);
-        match bytes <= limit + 2 * (limit / u64::from(MARKS) + 1) + self.burst_bytes {
-            true => Ok(()),
-            false => Err(format!("it has at least {bytes} B, and at most {} B were added at once", self.burst_bytes)),
+        if bytes <= limit + 2 * (limit / u64::from(MARKS) + 1) + self.burst_bytes {
+            Ok(())
+        } else {
+            Err(format!("it has at least {bytes} B, and at most {} B were added at once", self.burst_bytes))
         }
     }
 }
 
 /// Which limit allows the compaction before an entry.
 fn reason_to_compact(timeline: &Timeline, entry: &Entry) -> Option<Goal> {
-    let (state, compacted) = (timeline.last(), entry.observed.compacted);
+    let state = timeline.last();
+    let compacted = entry.observed.compacted;
     let retention = state.settings.retention;
     if period(retention).is_some_and(|period| compacted <= revision_at(timeline, entry.time, period)) {
         return Some(CUT_FOR_AGE);

@@ -37,7 +37,8 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violat
     });
     let changes: Vec<_> = changes.collect();
     if let Some(change) = changes.iter().find(|change| !change.is_justified()) {
-        let (steps, window) = (&run.timeline.steps, run.timeline.window(change.call));
+        let steps = &run.timeline.steps;
+        let window = run.timeline.window(change.call);
         let [first, last] = [window.start(), window.end()].map(|step| steps[*step].state.settings);
         return Err(change.call.violates(TAKES_EFFECT, format!("the model went from {first:?} to {last:?}")));
     }
@@ -86,7 +87,8 @@ struct Change<'a> {
 
 impl Change<'_> {
     fn is_justified(&self) -> bool {
-        let (steps, window) = (&self.run.timeline.steps, self.run.timeline.window(self.call));
+        let steps = &self.run.timeline.steps;
+        let window = self.run.timeline.window(self.call);
         match &self.call.outcome {
             Outcome::Rejected(rejection) => {
                 window.into_iter().any(|step| self.results(step).contains(&Err(*rejection)))
@@ -114,7 +116,8 @@ impl Change<'_> {
     }
 
     fn causes(&self, step: usize) -> bool {
-        let (steps, window) = (&self.run.timeline.steps, self.run.timeline.window(self.call));
+        let steps = &self.run.timeline.steps;
+        let window = self.run.timeline.window(self.call);
         let is_same_kind = matches!(&steps[step].request, Some(Request::Settings(written))
             if std::mem::discriminant(written) == std::mem::discriminant(self.request));
         let is_in_time = match self.call.outcome {
@@ -127,7 +130,8 @@ impl Change<'_> {
 
     /// Whether the call is allowed at this step, which has the settings that it made of earlier ones.
     fn may_have_written(&self, step: usize) -> bool {
-        let (steps, window) = (&self.run.timeline.steps, self.run.timeline.window(self.call));
+        let steps = &self.run.timeline.steps;
+        let window = self.run.timeline.window(self.call);
         let now = steps[step].state.settings;
         let is_result = |read: &Step| match (self.request, read.state.settings.changed(self.request)) {
             (SettingsRequest::SetLimits { .. }, changed) => changed.limits == now.limits,
@@ -191,7 +195,9 @@ mod tests {
         for (revision, expected) in [(2, None), (3, Some(NO_PHANTOM))] {
             let mut run = TestRun::new();
             run.environment.revision_retention = Some(2);
-            ["1", "2", "3"].into_iter().for_each(|value| _ = run.call(put("a", value)));
+            for value in ["1", "2", "3"] {
+                run.call(put("a", value));
+            }
             run.commit(KvRequest::Compact { revision, physical: false }.into());
             assert_eq!(run.violated(), expected);
         }

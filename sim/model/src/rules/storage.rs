@@ -65,7 +65,8 @@ impl Storage {
         coverage: &mut Coverage,
     ) -> Result<State, Violation> {
         let violation = |property, what| Violation::new(property, format!("at index {}, {what}", entry.index), []);
-        let (observed, previous) = (&entry.observed, std::mem::replace(&mut self.previous, entry.observed.clone()));
+        let observed = &entry.observed;
+        let previous = std::mem::replace(&mut self.previous, entry.observed.clone());
         let events = after.mvcc.revisions_from(before.mvcc.revision + 1).flat_map(|revision| &revision.events);
         let events: Vec<_> = events.collect();
         count(&previous, entry, &events, coverage);
@@ -97,9 +98,10 @@ impl Storage {
             Some(_) => [Some(state.bytes_from(compacted)); 2].into(),
         };
         let revisions = || format!("revisions {compacted} to {}", state.mvcc.revision);
-        match (least..=most).contains(&observed.used_bytes) {
-            true => Ok(()),
-            false => Err(format!("{} have {least:?} B, and it counts {:?}", revisions(), observed.used_bytes)),
+        if (least..=most).contains(&observed.used_bytes) {
+            Ok(())
+        } else {
+            Err(format!("{} have {least:?} B, and it counts {:?}", revisions(), observed.used_bytes))
         }
     }
 }
@@ -122,14 +124,10 @@ fn check_pace(
     }
     let due = before.compacted_rows.min(events.len() as u64).min(state.settings.limits().txn_rows_max / 4);
     coverage.add(PACED, due.min(1));
-    match after.compacted_rows + due <= before.compacted_rows {
-        true => Ok(()),
-        false => Err(format!(
-            "{} puts left {} of {} compacted rows",
-            events.len(),
-            after.compacted_rows,
-            before.compacted_rows
-        )),
+    if after.compacted_rows + due <= before.compacted_rows {
+        Ok(())
+    } else {
+        Err(format!("{} puts left {} of {} compacted rows", events.len(), after.compacted_rows, before.compacted_rows))
     }
 }
 
@@ -157,7 +155,9 @@ mod tests {
     fn violated(alter: fn(&mut Observed, &mut Observed)) -> Option<&'static str> {
         let mut run = TestRun::new();
         run.call(Request::Settings(Limits::default().into()));
-        ["1", "2", "3"].into_iter().for_each(|value| _ = run.call(put("a", value)));
+        for value in ["1", "2", "3"] {
+            run.call(put("a", value));
+        }
         run.call(KvRequest::Compact { revision: 4, physical: false }.into());
         let puts = (0..40).map(|key| TxnOp::Put(Put { key: key.to_string().into(), ..Put::default() }));
         run.call(KvRequest::Txn(Txn::of(puts)).into());

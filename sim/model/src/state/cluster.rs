@@ -59,9 +59,11 @@ impl Cluster {
         at: Surroundings<'_>,
         request: &ClusterRequest,
     ) -> Result<(ClusterResponse, Self), Rejection> {
-        let (mut next, members) = (self.pruned(at.nodes), self.members(at.nodes));
+        let mut next = self.pruned(at.nodes);
+        let members = self.members(at.nodes);
         let find = |id: u64| members.iter().find(|member| member.id == id).ok_or(Rejection::MemberNotFound);
-        let (mut added, mut removed) = (None, None);
+        let mut added = None;
+        let mut removed = None;
         match request {
             ClusterRequest::MemberList { .. } => next = self.clone(),
             ClusterRequest::MemberAdd { urls, is_learner } => {
@@ -73,7 +75,8 @@ impl Cluster {
                 added = Some(at.new_id);
             }
             ClusterRequest::MemberUpdate { id, urls } => {
-                let (urls, is_learner) = (checked(urls)?, find(*id)?.is_learner);
+                let urls = checked(urls)?;
+                let is_learner = find(*id)?.is_learner;
                 let urls = unused(urls, members.iter().filter(|member| member.id != *id))?;
                 let node_addrs = node_of(at.nodes, *id).map(|node| node.addrs.clone());
                 next.slots.insert(*id, Slot { urls, is_learner, node_addrs });

@@ -84,8 +84,8 @@ pub fn if_created(key: &ByteString, revision: i64, op: TxnOp) -> KvRequest {
 }
 
 pub(crate) fn is_created_at(key: &ByteString, revision: i64) -> Compare {
-    let (range, operand) = (KeyRange::key(key.clone()), Operand::CreateRevision(revision));
-    Compare { range, result: CompareResult::Equal, operand }
+    let range = KeyRange::key(key.clone());
+    Compare { range, result: CompareResult::Equal, operand: Operand::CreateRevision(revision) }
 }
 
 fn delete(key: &ByteString) -> Delete {

@@ -73,7 +73,8 @@ impl Mvcc {
 
     /// Returns the previous record.
     pub(super) fn put(&mut self, key: &ByteString, value: ByteString, lease: i64) -> Option<KeyValue> {
-        let (mod_revision, previous) = (self.open_revision(), self.keys.get(key).cloned());
+        let mod_revision = self.open_revision();
+        let previous = self.keys.get(key).cloned();
         let (create_revision, version) =
             previous.as_ref().map_or((mod_revision, 1), |it| (it.create_revision, it.version + 1));
         let kv = KeyValue { key: key.clone(), value, create_revision, mod_revision, version, lease };
@@ -96,7 +97,8 @@ impl Mvcc {
     /// Ends a write: all of its changes have one revision.
     pub(super) fn commit(&mut self) {
         if !self.pending.is_empty() {
-            let (events, keys) = (std::mem::take(&mut self.pending), self.keys.clone());
+            let events = std::mem::take(&mut self.pending);
+            let keys = self.keys.clone();
             Rc::make_mut(&mut self.history).push(Rc::new(Revision { number: self.revision, events, keys }));
         }
     }

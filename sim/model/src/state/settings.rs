@@ -33,7 +33,8 @@ impl Settings {
 
     /// The settings after a request.
     pub(crate) fn changed(mut self, request: &SettingsRequest) -> Self {
-        let (limits, retention) = (self.limits(), self.retention);
+        let limits = self.limits();
+        let retention = self.retention;
         match *request {
             SettingsRequest::GetLimits | SettingsRequest::GetHistory => {}
             SettingsRequest::SetLimits { quota_bytes, txn_ops_max, txn_rows_max, txn_bytes_max } => {
@@ -78,8 +79,8 @@ impl State {
         request: &SettingsRequest,
     ) -> Result<SettingsResponse, Rejection> {
         self.settings = self.settings.changed(request);
-        let (limits @ Limits { txn_ops_max, txn_rows_max, txn_bytes_max, .. }, default) =
-            (self.settings.limits(), Limits::default());
+        let limits @ Limits { txn_ops_max, txn_rows_max, txn_bytes_max, .. } = self.settings.limits();
+        let default = Limits::default();
         if [txn_ops_max, txn_rows_max, txn_bytes_max].contains(&0) || txn_ops_max > u32::MAX.into() {
             return Err(Rejection::Malformed);
         }

@@ -36,7 +36,8 @@ impl Work {
 
 impl WorkBounds {
     fn add_rows(&mut self, rows: u64) {
-        (self.least.rows, self.most.rows) = (self.least.rows + rows, self.most.rows + rows);
+        self.least.rows += rows;
+        self.most.rows += rows;
     }
 
     /// Adds a row that is certainly read, or only possibly.
@@ -70,7 +71,9 @@ impl State {
                 TxnOp::Range(read) => {
                     self.add_read(work, &read.range, read.revision, true);
                     let visited = put.iter().filter(|key| !read.range.is_single_key() && read.range.contains(key));
-                    visited.for_each(|key| work.add_row(key.len() as u64, true));
+                    for key in visited {
+                        work.add_row(key.len() as u64, true);
+                    }
                 }
                 TxnOp::Put(request) => {
                     self.add_read(work, &KeyRange::key(request.key.clone()), 0, true);
@@ -94,7 +97,9 @@ impl State {
             work.add_rows(1);
             work.most.bytes += range.key.len() as u64 + ROW_OVERHEAD_BYTES;
         }
-        self.mvcc.range(range).for_each(|kv| work.add_row(payload_bytes(kv), is_complete));
+        for kv in self.mvcc.range(range) {
+            work.add_row(payload_bytes(kv), is_complete);
+        }
         if revision > 0 {
             // The keys that do not exist now are in another part of the store.
             work.most.rows += SCAN_ROWS;
@@ -106,7 +111,9 @@ impl State {
         for event in events.filter(|event| range.contains(&event.key)) {
             let bytes = event.key.len() as u64 + event.prev_kv.as_ref().map_or(0, payload_bytes);
             let rows = u64::from(event.kv.is_none()) + u64::from(revision > 0 && event.revision > revision);
-            (0..rows).for_each(|_| work.add_row(bytes, false));
+            for _ in 0..rows {
+                work.add_row(bytes, false);
+            }
         }
     }
 

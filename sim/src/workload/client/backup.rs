@@ -50,7 +50,9 @@ fn convert(file: &[u8]) -> Unpacked {
 }
 
 fn unpack(file: &[u8]) -> Unpacked {
-    let (mut verifier, mut parts, mut state) = (BackupVerifier::default(), PartReader::default(), BTreeMap::new());
+    let mut verifier = BackupVerifier::default();
+    let mut parts = PartReader::default();
+    let mut state = BTreeMap::new();
     verifier.push_and_visit_pairs(file, |key, value| _ = state.insert(Bytes::copy_from_slice(key), value.clone()))?;
     verifier.finish()?;
     parts.push(file);

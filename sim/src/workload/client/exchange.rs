@@ -96,7 +96,8 @@ impl Exchange {
 fn record_outcome(calls: &mut [Call], outcome: Outcome, now_ns: u64) {
     let (call, later) = calls.split_first_mut().expect("the call was recorded when it started");
     let is_concurrent = later.iter().any(|other| other.sent_ns == now_ns);
-    (call.outcome, call.completed_ns) = (outcome, now_ns + u64::from(is_concurrent));
+    call.outcome = outcome;
+    call.completed_ns = now_ns + u64::from(is_concurrent);
 }
 
 /// Pauses between two responses of a stream. It yields even for 0: the client shares a task with the server's handler,

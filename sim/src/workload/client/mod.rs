@@ -44,8 +44,16 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn new(server: Server, log: CallLog, is_after_faults: bool) -> Self {
-        let (protocol, credential, started_ns) = (Protocol::Rest, Credential::None, global_now());
-        Self { server, protocol, credential, idempotency_key: None, log, is_after_faults, started_ns }
+        let started_ns = global_now();
+        Self {
+            server,
+            protocol: Protocol::Rest,
+            credential: Credential::None,
+            idempotency_key: None,
+            log,
+            is_after_faults,
+            started_ns,
+        }
     }
 
     /// Sends a request, and waits for its response or the end of its stream. If the operation has taken too long

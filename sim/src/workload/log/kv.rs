@@ -14,7 +14,8 @@ pub(super) fn put(command: PutCommand) -> KvRequest {
     if !with_version {
         return KvRequest::Put(put);
     }
-    let (Put { key, value, lease, .. }, condition) = (put, if_key.map(condition));
+    let Put { key, value, lease, .. } = put;
+    let condition = if_key.map(condition);
     let format = if is_document { Format::RawJson } else { Format::Raw };
     KvRequest::Set(Set { key, value, format, condition, lease, ttl_s })
 }

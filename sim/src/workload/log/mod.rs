@@ -30,9 +30,11 @@ pub(super) fn decode(log: &RunLog, restored: Option<u64>) -> Result<Vec<Entry>, 
     let commands =
         log.applied.commands.iter().map(|command| (command.at.index, (command.at, command.time, Some(command))));
     let ticks = log.applied.ticks.iter().map(|(at, time)| (at.index, (*at, *time, None)));
-    let (mut state, mut entries) = (BTreeMap::new(), Vec::new());
+    let mut state = BTreeMap::new();
+    let mut entries = Vec::new();
     for (index, (at, time, committed)) in commands.chain(ticks).collect::<BTreeMap<_, _>>() {
-        let (version, applied_ns) = (log.versions[&index].min(Kv.version()), log.applied_ns[&index]);
+        let version = log.versions[&index].min(Kv.version());
+        let applied_ns = log.applied_ns[&index];
         let context = Context::new(at)
             .at(time)
             .as_version(version)

@@ -10,7 +10,8 @@ use quorate_kv::PendingDelete;
 use crate::workload::budgets::HISTORY_ROW;
 
 pub(super) fn observe(state: &BTreeMap<Bytes, Bytes>, is_tick: bool) -> Observed {
-    let (usage, compacted) = (quorate_kv::usage(state), quorate_kv::compacted(state));
+    let usage = quorate_kv::usage(state);
+    let compacted = quorate_kv::compacted(state);
     let pending_deletes: Vec<_> = quorate_kv::pending_deletes(state, 0).into_iter().map(pending_delete).collect();
     Observed {
         revision: quorate_kv::revision(state).cast_signed(),

@@ -65,8 +65,12 @@ pub(crate) struct UncheckedScan(Vec<KeyRange>);
 impl UncheckedScan {
     pub(super) async fn run(&self, session: &Session) {
         let count = |KeyRange { key, end }: &KeyRange| {
-            let (key, range_end) = (key.to_vec().into(), end.to_vec().into());
-            api::Request::Range(RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() })
+            api::Request::Range(RangeRequest {
+                key: key.to_vec().into(),
+                range_end: end.to_vec().into(),
+                count_only: true,
+                ..RangeRequest::default()
+            })
         };
         let delete = api::Request::DeleteRange(DeleteRangeRequest { key: "none".into(), ..Default::default() });
         let success = self.0.iter().map(count).chain([delete]).map(Into::into).collect();
@@ -105,10 +109,15 @@ pub(super) fn adapt(plan: &mut RunPlan) {
     if rng.chance(FAULT_FREE_PER_MILLE) {
         let NodeSetup { snapshot_every_entries, keep_entries, .. } = plan.setup;
         plan.setup = NodeSetup::default();
-        (plan.setup.snapshot_every_entries, plan.setup.keep_entries) = (snapshot_every_entries, keep_entries);
-        (plan.nodes, plan.spares, plan.heal_ms) = (3, 0, 5_000);
-        (plan.faults, plan.core) = (Vec::new(), Core::default());
-        (plan.workload.bursts_ms, plan.workload.crash_per_mille) = (vec![1_500, 3_000], 0);
+        plan.setup.snapshot_every_entries = snapshot_every_entries;
+        plan.setup.keep_entries = keep_entries;
+        plan.nodes = 3;
+        plan.spares = 0;
+        plan.heal_ms = 5_000;
+        plan.faults = Vec::new();
+        plan.core = Core::default();
+        plan.workload.bursts_ms = vec![1_500, 3_000];
+        plan.workload.crash_per_mille = 0;
     }
     let drawn = std::mem::take(&mut plan.workload);
     let clients = drawn.clients.min(CLIENTS_MAX);
@@ -208,8 +217,10 @@ fn delete(draw: &mut Draw<'_>) -> Task {
 
 /// Attaches many keys to a lease, which is revoked or left to expire.
 fn lease(draw: &mut Draw<'_>) -> Task {
-    let (id, is_revoked) = ((1 << 62 | draw.id.0 << 32 | draw.id.1).cast_signed(), draw.chance(700));
-    let (grant, first) = (LeaseRequest::Grant { id, ttl_s: if is_revoked { 600 } else { 1 } }, draw.rng.below(450));
+    let id = (1 << 62 | draw.id.0 << 32 | draw.id.1).cast_signed();
+    let is_revoked = draw.chance(700);
+    let grant = LeaseRequest::Grant { id, ttl_s: if is_revoked { 600 } else { 1 } };
+    let first = draw.rng.below(450);
     let mut tasks = vec![Task::Send(Request::Lease(grant)), load(draw, first..first + BATCH_KEYS, id)];
     if draw.has(Feature::Locks) {
         tasks.push(Task::Send(Request::Lock(LockRequest::Get { name: LOCK.into() })));
@@ -228,13 +239,15 @@ fn scan(draw: &mut Draw<'_>) -> Task {
     if draw.chance(300) {
         return Task::UncheckedScan(UncheckedScan(ranges_of(rows - 1, RANGE_ROWS)));
     }
-    let (put, nesting) = (own_put(draw), u64::from(draw.chance(300)));
+    let put = own_put(draw);
+    let nesting = u64::from(draw.chance(300));
     let mut ranges = ranges_of(rows - PUT_ROWS - RANGE_ROWS - 2 * nesting, RANGE_ROWS + nesting);
     // A put into this empty range may overtake the transaction after the node has checked its work.
     let late = Put { key: [&put.key, &b"/late"[..]].concat().into(), ..put.clone() };
     ranges.push(KeyRange::prefix(late.key.clone()));
     let all_exist = |range| Compare { range, result: CompareResult::Greater, operand: Operand::Version(-1) };
-    let (mode, revision) = (draw.rng.below(4), recent_revision(draw));
+    let mode = draw.rng.below(4);
+    let revision = recent_revision(draw);
     let read = |range| match mode {
         1 => TxnOp::Range(Range { count_only: true, ..Range::of(range) }),
         2 => TxnOp::Range(Range { limit: 1, ..Range::of(range) }),

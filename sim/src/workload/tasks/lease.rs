@@ -129,7 +129,8 @@ pub(super) fn final_tasks(draw: &mut Draw<'_>) -> Vec<Task> {
 /// Whether a task can rely on time: it stands still until all members support it, and on a slow cluster a few writes
 /// outlast a short lease.
 pub(super) fn is_punctual(session: &Session) -> bool {
-    let (setup, view) = (&session.server.setup.plan.setup, session.server.node.store().view());
+    let setup = &session.server.setup.plan.setup;
+    let view = session.server.node.store().view();
     view.membership().membership.feature_level() >= quorate_core::FEATURE_LEVEL
         && setup.latency_us <= 5_000
         && setup.sync_us_max <= 20_000

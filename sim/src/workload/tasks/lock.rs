@@ -59,7 +59,8 @@ impl Flow {
     pub(super) async fn run(&self, session: &Session) {
         match self {
             Self::Wait { request, idempotency_key, timeout_ms, linger_ms } => {
-                let (mut session, request) = (session.clone(), acquire(request));
+                let mut session = session.clone();
+                let request = acquire(request);
                 session.idempotency_key.clone_from(idempotency_key);
                 let connected = Duration::from_millis(timeout_ms + linger_ms);
                 let waiting = SimRuntime::spawn(async move { session.send_for(request, connected).await });
@@ -203,7 +204,8 @@ fn new_request(draw: &mut Draw<'_>, name: ByteString, mut method: AcquireMethod)
 fn wait(draw: &mut Draw<'_>, request: Acquire, idempotency_key: Option<String>) -> Task {
     let grant = LeaseRequest::Grant { id: request.lease, ttl_s: draw.rng.between(1, 3).cast_signed() };
     let grant = (request.lease != 0 && draw.chance(950)).then_some(Task::Send(Request::Lease(grant)));
-    let (timeout_ms, linger_ms) = (draw.rng.skewed(2, WAIT_MS_MAX), draw.rng.skewed(1, WAIT_MS_MAX) - 1);
+    let timeout_ms = draw.rng.skewed(2, WAIT_MS_MAX);
+    let linger_ms = draw.rng.skewed(1, WAIT_MS_MAX) - 1;
     let wait = Task::Lock(Flow::Wait { request, idempotency_key, timeout_ms, linger_ms });
     Task::Sequence(grant.into_iter().chain([wait]).collect())
 }

@@ -56,7 +56,9 @@ impl Memory {
 }
 
 pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
-    let (default, has_bulk, padding) = (Limits::default(), draw.has(Feature::Bulk), draw.workload.padding_bytes as u64);
+    let default = Limits::default();
+    let has_bulk = draw.has(Feature::Bulk);
+    let padding = draw.workload.padding_bytes as u64;
     let task = match draw.rng.below(10) {
         _ if draw.is_invalid() => {
             let (ops, rows, bytes) = draw.one_of(&[(0, 99, 9_999), (1 << 32, 99, 9_999), (9, 0, 9_999), (9, 99, 0)]);
@@ -85,25 +87,25 @@ pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
 
 /// With `history_s`, clients limit the history to at most that many seconds.
 pub(super) fn draw_retention(draw: &mut Draw<'_>) -> Option<Task> {
-    let task = match draw.workload.history_s > 0 && draw.chance(700) {
-        true => {
-            let (seconds, bytes) =
-                (draw.rng.between(1, draw.workload.history_s.into()), draw_quota(draw.workload, draw.rng));
-            send(SettingsRequest::SetRetention {
-                keep_seconds: draw.one_of(&[Some(seconds), Some(seconds), Some(seconds), Some(0), None]),
-                keep_bytes: draw.one_of(&[Some(bytes), Some(0), None]),
-            })
-        }
-        false => send(SettingsRequest::GetHistory),
+    let task = if draw.workload.history_s > 0 && draw.chance(700) {
+        let seconds = draw.rng.between(1, draw.workload.history_s.into());
+        let bytes = draw_quota(draw.workload, draw.rng);
+        send(SettingsRequest::SetRetention {
+            keep_seconds: draw.one_of(&[Some(seconds), Some(seconds), Some(seconds), Some(0), None]),
+            keep_bytes: draw.one_of(&[Some(bytes), Some(0), None]),
+        })
+    } else {
+        send(SettingsRequest::GetHistory)
     };
     Some(as_administrator(draw, task))
 }
 
 /// A put whose size is about the small limit that some nodes have.
 pub(super) fn draw_large(draw: &mut Draw<'_>) -> Option<Task> {
-    let bytes = match draw.is_rest() {
-        true => value_bytes_max(draw.workload) + draw.rng.below(2) as usize,
-        false => request_bytes_max(draw.workload) - draw.one_of(&[0, 20, 150]),
+    let bytes = if draw.is_rest() {
+        value_bytes_max(draw.workload) + draw.rng.below(2) as usize
+    } else {
+        request_bytes_max(draw.workload) - draw.one_of(&[0, 20, 150])
     };
     // The meter allows only short rows.
     (!draw.has(Feature::Bulk)).then(|| put(draw, bytes))
@@ -132,7 +134,8 @@ pub(super) fn without_quota(draw: &mut Draw<'_>, task: Task) -> Task {
 /// A change can undo a concurrent one, so with bulk data every change names the work budget.
 pub(super) fn set_quota(draw: &Draw<'_>, bytes: u64) -> Task {
     let budget = draw.has(Feature::Bulk).then_some(BUDGET);
-    let (txn_rows_max, txn_bytes_max) = (budget.map(|it| it.rows), budget.map(|it| it.bytes));
+    let txn_rows_max = budget.map(|it| it.rows);
+    let txn_bytes_max = budget.map(|it| it.bytes);
     send(SettingsRequest::SetLimits { quota_bytes: Some(bytes), txn_ops_max: None, txn_rows_max, txn_bytes_max })
 }
 
@@ -163,9 +166,11 @@ fn txn_at_limit(draw: &mut Draw<'_>) -> Task {
 
 /// A put of a unique document with at least this many bytes.
 fn put(draw: &mut Draw<'_>, bytes: usize) -> Task {
-    let (key, value) = (draw.key(), draw.value_of(bytes));
-    Task::Send(Request::Kv(match draw.is_rest() {
-        true => KvRequest::Set(Set { key, value, ..Set::default() }),
-        false => KvRequest::Put(Put { key, value, ..Put::default() }),
+    let key = draw.key();
+    let value = draw.value_of(bytes);
+    Task::Send(Request::Kv(if draw.is_rest() {
+        KvRequest::Set(Set { key, value, ..Set::default() })
+    } else {
+        KvRequest::Put(Put { key, value, ..Put::default() })
     }))
 }

@@ -49,9 +49,10 @@ impl Flow {
         match self {
             Self::ListAndWatch { range, is_rest, ms } => {
                 let prefix = range.as_prefix().unwrap_or_else(|| range.key.clone());
-                let list = match is_rest {
-                    true => KvRequest::List(List { prefix, revision: Some(0), ..List::default() }),
-                    false => KvRequest::Range(Range::of(range.clone())),
+                let list = if *is_rest {
+                    KvRequest::List(List { prefix, revision: Some(0), ..List::default() })
+                } else {
+                    KvRequest::Range(Range::of(range.clone()))
                 };
                 if let Outcome::Ok(Response::Kv(list)) = session.send(list.into()).await {
                     watch(plain(*is_rest, range.clone(), list.revision() + 1, Until::Timeout), *ms).await;
@@ -179,7 +180,8 @@ pub(super) fn final_tasks(draw: &mut Draw<'_>) -> Vec<Task> {
     if !draw.has(Feature::Watches) {
         return Vec::new();
     }
-    let ((put, range), is_rest) = (put(draw), draw.is_rest());
+    let (put, range) = put(draw);
+    let is_rest = draw.is_rest();
     let mut watch = plain(is_rest, range, 0, Until::Event);
     if let WatchStream::Etcd(watch) = &mut watch.stream {
         watch.progress_interval_ms = None;
@@ -195,11 +197,13 @@ pub(super) fn final_tasks(draw: &mut Draw<'_>) -> Vec<Task> {
 
 /// A put, and the range of its key.
 fn put(draw: &mut Draw<'_>) -> (Task, KeyRange) {
-    let (key, value) = (draw.key(), draw.value());
+    let key = draw.key();
+    let value = draw.value();
     let range = KeyRange::key(key.clone());
-    let put = match draw.is_rest() {
-        true => KvRequest::Set(Set { key, value, ..Set::default() }),
-        false => KvRequest::Put(Put { key, value, ..Put::default() }),
+    let put = if draw.is_rest() {
+        KvRequest::Set(Set { key, value, ..Set::default() })
+    } else {
+        KvRequest::Put(Put { key, value, ..Put::default() })
     };
     (Task::Send(put.into()), range)
 }
@@ -237,7 +241,8 @@ fn draw_rest(draw: &mut Draw<'_>) -> WatchStream {
         (4..6, _) => (None, from.map(|from| EventId { revision: from - 1, events: 0 })),
         _ => (from, None),
     };
-    let (prev, is_event_stream) = (draw.one_of(&[None, Some(false), Some(true), Some(true)]), draw.chance(600));
+    let prev = draw.one_of(&[None, Some(false), Some(true), Some(true)]);
+    let is_event_stream = draw.chance(600);
     let malformed = (draw.is_invalid() && !range.is_single_key()).then(|| draw.one_of(&MALFORMED));
     WatchStream::Rest(RestWatch { range, from_revision, prev, last_event_id, is_event_stream, malformed })
 }

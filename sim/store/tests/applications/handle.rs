@@ -88,7 +88,8 @@ impl Guarantees {
 
     /// An observer sees winners in order, and does not end.
     async fn observe(&self, store: &Store, process: &Process) -> Result<(), Error> {
-        let (mut winners, mut last) = (store.observe("leader"), 0);
+        let mut winners = store.observe("leader");
+        let mut last = 0;
         while let Some(winner) = winners.try_next().await? {
             process.ensure(winner.create_revision > last, || format!("{winner:?} follows {last}"));
             last = winner.create_revision;
@@ -100,8 +101,10 @@ impl Guarantees {
 
 impl Application for Guarantees {
     async fn run(&self, store: Store, process: Process) -> Result<(), Error> {
-        let (store, process) = (&store, &process);
-        let (write, watch) = (self.write(store, process), self.watch(store, process));
+        let store = &store;
+        let process = &process;
+        let write = self.write(store, process);
+        let watch = self.watch(store, process);
         let ended = try_join4(write, watch, self.lead(store, process), self.observe(store, process)).await.map(drop);
         // These tasks return only errors that are not transient, and `run` is dropped when its node stops.
         store.sleep(Duration::from_secs(20)).await;

@@ -11,12 +11,14 @@ impl IncidentBuilder<'_> {
     /// A node needs a snapshot, and its first attempt to install it fails.
     pub(super) fn failed_install(&mut self, time: Range<u64>) {
         self.purges_soon();
-        let (node, back) = (self.node(), time.end);
+        let node = self.node();
+        let back = time.end;
         let starts = self.take_offline(node, time);
         for _ in 0..self.rng.between(1, 2) {
-            match starts {
-                true => self.crash_while_installing_after_start(Victim::Node(node), back - 1),
-                false => self.crash_while_installing(Victim::Node(node), back - 1),
+            if starts {
+                self.crash_while_installing_after_start(Victim::Node(node), back - 1)
+            } else {
+                self.crash_while_installing(Victim::Node(node), back - 1)
             }
         }
     }
@@ -30,8 +32,9 @@ impl IncidentBuilder<'_> {
         let victim = if self.rng.chance(700) { Victim::Leader } else { Victim::Node(other) };
         for _ in 0..self.rng.between(1, 6) {
             let rot = [Rot::Bit, Rot::Bits, Rot::NoiseSector][self.rng.below(3) as usize];
-            let (place, pick, at) = (Place::RunningLog, self.rng.next(), self.within(&time));
-            let kind = FaultSpec::Disk(DiskFault::Rot { victim, place, rot, pick, power: false });
+            let pick = self.rng.next();
+            let at = self.within(&time);
+            let kind = FaultSpec::Disk(DiskFault::Rot { victim, place: Place::RunningLog, rot, pick, power: false });
             self.add(at..at, kind);
         }
     }
@@ -39,7 +42,8 @@ impl IncidentBuilder<'_> {
     /// A node's disk is full until the others have purged the entries that it lacks.
     pub(super) fn full_and_behind(&mut self, time: Range<u64>) {
         self.purges_soon();
-        let (victim, room_kib) = (Victim::Node(self.node()), self.rng.skewed(0, 100));
+        let victim = Victim::Node(self.node());
+        let room_kib = self.rng.skewed(0, 100);
         let kind = FaultSpec::Disk(DiskFault::Full { victim, room_kib, restart: self.rng.chance(150) });
         self.add(time, kind);
     }
@@ -51,9 +55,10 @@ impl IncidentBuilder<'_> {
         if self.rng.chance(500) {
             self.purges_soon();
         }
-        let kind = match self.rng.chance(600) {
-            true => FaultSpec::Disk(DiskFault::Slow { victim, factor: self.rng.between(5, 40) }),
-            false => FaultSpec::DiskStall(victim),
+        let kind = if self.rng.chance(600) {
+            FaultSpec::Disk(DiskFault::Slow { victim, factor: self.rng.between(5, 40) })
+        } else {
+            FaultSpec::DiskStall(victim)
         };
         self.add(time.clone(), kind);
         self.take_offline(away, time.start.saturating_sub(100)..time.end);
@@ -72,7 +77,8 @@ impl IncidentBuilder<'_> {
     /// preceding entries or any record of it. The node may crash during the installation.
     pub(super) fn slow_log_offline(&mut self, time: Range<u64>) {
         self.purges_soon();
-        let (node, ms) = (self.node(), self.rng.between(1_000, 2_500));
+        let node = self.node();
+        let ms = self.rng.between(1_000, 2_500);
         let gone = self.slow_and_offline(&time, node, ms);
         // When the node returns, its log still lacks what it received just before. The rest comes as a snapshot.
         let moments = [gone.start - 20, self.within(&gone), gone.end - 100];
@@ -85,7 +91,8 @@ impl IncidentBuilder<'_> {
     /// Like `slow_log_offline`, but the node had received little before, so its log is complete. Its store is corrupted
     /// soon after it has installed the snapshot, and is rebuilt from the log.
     pub(super) fn slow_log_corrupt(&mut self, time: Range<u64>) {
-        let (node, ms) = (self.node(), self.rng.between(300, 2_500));
+        let node = self.node();
+        let ms = self.rng.between(300, 2_500);
         let victim = Victim::Node(node);
         let gone = self.slow_and_offline(&time, node, ms);
         self.setup.snapshot_every_entries = self.rng.between(6, 16);
@@ -99,9 +106,9 @@ impl IncidentBuilder<'_> {
         for _ in 0..self.rng.between(1, 3) {
             let at = gone.end + self.rng.between(20, 1_800);
             let rot = [Rot::NoiseSector, Rot::LostWrite, Rot::LostWrite][self.rng.below(3) as usize];
-            let (place, pick) = (Place::Store, self.rng.next());
+            let pick = self.rng.next();
             let down = at..at + self.rng.skewed(5, 500);
-            self.add(down, FaultSpec::Disk(DiskFault::Rot { victim, place, rot, pick, power: true }));
+            self.add(down, FaultSpec::Disk(DiskFault::Rot { victim, place: Place::Store, rot, pick, power: true }));
         }
     }
 
@@ -129,7 +136,8 @@ impl IncidentBuilder<'_> {
         self.slow_syncs(&time, Victim::Leader, FileClass::Segment, ms);
         let end = time.start + self.rng.between(900, 2_500);
         self.add(time.start..end, FaultSpec::IsolateLeader);
-        let (early, later) = (time.start + self.rng.between(1, 100), end - self.rng.between(0, 400));
+        let early = time.start + self.rng.between(1, 100);
+        let later = end - self.rng.between(0, 400);
         self.busy_at([early, later]);
         self.crash_clients_often();
         match self.rng.below(4) {
@@ -143,7 +151,8 @@ impl IncidentBuilder<'_> {
     /// has. Then it loses power.
     pub(super) fn slow_log_follower(&mut self, time: Range<u64>) {
         self.purges_soon();
-        let (victim, ms) = (Victim::Node(self.node()), self.rng.between(100, 1_500));
+        let victim = Victim::Node(self.node());
+        let ms = self.rng.between(100, 1_500);
         self.slow_syncs(&time, victim, FileClass::Segment, ms);
         let moments = [time.start + self.rng.below(100), self.within(&time), self.within(&time)];
         self.busy_at(moments);
@@ -157,7 +166,8 @@ impl IncidentBuilder<'_> {
     /// A store commits continuously and slowly, and its node loses power repeatedly.
     pub(super) fn busy_store(&mut self, time: Range<u64>) {
         self.purges_soon();
-        let (victim, ms) = (Victim::Node(self.node()), self.rng.between(5, 150));
+        let victim = Victim::Node(self.node());
+        let ms = self.rng.between(5, 150);
         self.slow_syncs(&time, victim, FileClass::Store, ms);
         let moments = [self.within(&time), self.within(&time), self.within(&time)];
         self.busy_at(moments);

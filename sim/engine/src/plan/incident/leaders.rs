@@ -42,8 +42,12 @@ impl IncidentBuilder<'_> {
         let [leader, follower, other] = self.three_nodes();
         let begins = time.start + 400;
         self.add(time.start..time.start, FaultSpec::Member(MemberFault::Transfer(leader)));
-        let (victim, class, ms) = (Victim::Node(follower), FileClass::Segment, self.rng.between(30, 150));
-        self.add(begins - 100..begins + 2_000, FaultSpec::Disk(DiskFault::SlowSyncs { victim, class, ms }));
+        let victim = Victim::Node(follower);
+        let ms = self.rng.between(30, 150);
+        self.add(
+            begins - 100..begins + 2_000,
+            FaultSpec::Disk(DiskFault::SlowSyncs { victim, class: FileClass::Segment, ms }),
+        );
         self.add(begins..begins, FaultSpec::Member(MemberFault::Transfer(other)));
         // Not before the transfer, which needs contact with all nodes.
         let stalls = begins + self.rng.between(2, 40);
@@ -62,7 +66,8 @@ impl IncidentBuilder<'_> {
         let side = some_nodes(self.rng, self.nodes, count);
         let at = time.start + self.rng.below(100);
         for node in &side {
-            let (step_ms, at) = (self.rng.between(500, 5_000), at + self.rng.skewed(0, 50));
+            let step_ms = self.rng.between(500, 5_000);
+            let at = at + self.rng.skewed(0, 50);
             self.add(at..at, FaultSpec::ClockStep(Victim::Node(*node), step_ms));
         }
         self.add(time, FaultSpec::Partition(side));
@@ -71,18 +76,20 @@ impl IncidentBuilder<'_> {
     /// The leader is cut off, and the possible winner of the next election is lost, perhaps permanently. The others may
     /// lose power, too.
     pub(super) fn lost_election(&mut self, time: Range<u64>) {
-        let (begins, beat) = (time.start, self.setup.heartbeat_ms);
+        let begins = time.start;
+        let beat = self.setup.heartbeat_ms;
         self.add(begins..time.end.max(begins + 40 * beat), FaultSpec::IsolateLeader);
         let over = begins + self.rng.between(10 * beat, 25 * beat);
-        let (is_far, is_slow) = (self.rng.chance(500), self.rng.chance(500));
+        let is_far = self.rng.chance(500);
+        let is_slow = self.rng.chance(500);
         if is_far {
             let latency_ms = self.rng.between(20, 2 * beat);
             self.add(begins + 2 * beat..over + 5 * beat, FaultSpec::Latency(latency_ms));
         }
         let mut victims = some_nodes(self.rng, self.nodes, self.nodes - 1);
         let winner = Victim::Node(victims.remove(self.rng.below(victims.len() as u64) as usize));
-        let (rot, pick) = (Rot::NoiseSector, self.rng.next());
-        let lost = DiskFault::Rot { victim: winner, place: Place::Log, rot, pick, power: true };
+        let pick = self.rng.next();
+        let lost = DiskFault::Rot { victim: winner, place: Place::Log, rot: Rot::NoiseSector, pick, power: true };
         let lost = if self.rng.chance(700) { FaultSpec::Disk(lost) } else { FaultSpec::PowerLoss(winner) };
         self.add(over..over + 2_000, lost);
         let all_crash = self.rng.chance(500);

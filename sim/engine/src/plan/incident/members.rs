@@ -16,7 +16,8 @@ impl IncidentBuilder<'_> {
         }
         self.setup.heartbeat_ms = 50;
         // A joining node sends its first request to the first node.
-        let (leader, node) = (1, self.rng.between(2, u64::from(self.nodes)) as u32);
+        let leader = 1;
+        let node = self.rng.between(2, u64::from(self.nodes)) as u32;
         let begins = time.start + 400;
         self.add(time.start..time.start, FaultSpec::Member(MemberFault::Transfer(leader)));
         let victim = Victim::Node(leader);

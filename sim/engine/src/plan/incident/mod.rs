@@ -77,7 +77,8 @@ pub(super) fn draw(
         IncidentBuilder { rng, nodes, setup, workload, faults: Vec::new(), exclusive_per_mille: EXCLUSIVE_PER_MILLE };
     let kind = weighted(builder.rng, &KINDS.map(|(weight, _)| weight));
     KINDS[kind].1(&mut builder, time);
-    let (mut faults, exclusive_per_mille) = (builder.faults, builder.exclusive_per_mille);
+    let mut faults = builder.faults;
+    let exclusive_per_mille = builder.exclusive_per_mille;
     workload.bursts_ms.sort_unstable();
     for fault in &mut faults {
         fault.at_ms = fault.at_ms.min(heal_ms);
@@ -171,7 +172,8 @@ impl IncidentBuilder<'_> {
     fn crash_in_an_install(&mut self, victim: Victim, from: u64, starts: bool, fits: fn(&CrashPoint) -> bool) {
         let points: Vec<&CrashPoint> = CRASH_POINTS.iter().filter(|point| fits(point)).collect();
         let point = points[self.rng.below(points.len() as u64) as usize];
-        let (power, down_ms) = (self.rng.chance(600), self.rng.skewed(5, 1_000));
+        let power = self.rng.chance(600);
+        let down_ms = self.rng.skewed(5, 1_000);
         let nth = if starts && point.is_of_every_start() { 2 } else { 1 };
         let kind = FaultSpec::Disk(DiskFault::CrashPoint { victim, point, nth, power });
         self.add(from..from + down_ms, kind);
@@ -185,13 +187,16 @@ mod tests {
 
     #[test]
     fn incidents_fit_their_run_and_move_client_bursts() {
-        let (mut incidents, mut exclusive, mut moved) = (0, 0, 0);
+        let mut incidents = 0;
+        let mut exclusive = 0;
+        let mut moved = 0;
         for seed in 0..400 {
             let mut plan = RunPlan { faults: Vec::new(), ..RunPlan::draw(seed) };
             // Single-node runs have no incidents.
             plan.nodes = plan.nodes.max(3);
             // The latency between regions is drawn after the incident.
-            (plan.setup.memory, plan.setup.latency_us) = (false, 100);
+            plan.setup.memory = false;
+            plan.setup.latency_us = 100;
             plan.workload.bursts_ms = vec![600; 4];
             let mut rng = SplitMix::new(seed);
             let incident = draw(&mut rng, plan.nodes, plan.heal_ms, &mut plan.setup, &mut plan.workload);

@@ -163,7 +163,8 @@ pub(super) struct FileContent {
 impl FileContent {
     /// A separate file with the medium's content, in its cache, too.
     pub(super) fn durable(&self) -> Self {
-        let (cache, medium) = (self.medium.clone(), self.medium.clone());
+        let cache = self.medium.clone();
+        let medium = self.medium.clone();
         Self { cache, medium, reserved: self.reserved.min(self.medium.len), ..Self::default() }
     }
 
@@ -264,10 +265,18 @@ impl FileContent {
         }
         let mut after = before.clone();
         match how {
-            Corruption::Flip(bit) => after.iter_mut().for_each(|byte| *byte ^= 1 << (bit % 8)),
+            Corruption::Flip(bit) => {
+                for byte in &mut after {
+                    *byte ^= 1 << (bit % 8);
+                }
+            }
             Corruption::Zero(_) => after.fill(0),
             Corruption::Copy(from) => after = self.medium.block(from, len),
-            Corruption::Noise(_) => after.iter_mut().for_each(|byte| *byte = rng.next() as u8),
+            Corruption::Noise(_) => {
+                for byte in &mut after {
+                    *byte = rng.next() as u8;
+                }
+            }
         }
         let after = Bytes::from(after);
         self.medium.write(offset, &after);
@@ -408,7 +417,8 @@ mod tests {
                     FileChange::SetLen(len)
                 }
                 _ => {
-                    let (offset, len) = (rng.below(20_000), rng.below(9000));
+                    let offset = rng.below(20_000);
+                    let len = rng.below(9000);
                     let data = vec![rng.next() as u8; len as usize];
                     next.resize(next.len().max((offset + len) as usize), 0);
                     next[offset as usize..][..len as usize].copy_from_slice(&data);
@@ -424,7 +434,8 @@ mod tests {
     /// Every sector has a content that it once had, the length is one that the file once had, and all outcomes occur.
     #[test]
     fn partial_persist_keeps_whole_sectors() {
-        let (mut lens, mut first) = (std::collections::BTreeSet::new(), std::collections::BTreeSet::new());
+        let mut lens = std::collections::BTreeSet::new();
+        let mut first = std::collections::BTreeSet::new();
         let mut counters = DiskCounters::default();
         for seed in 0..300 {
             let mut content = FileContent::default();

@@ -284,7 +284,8 @@ impl Drive {
     pub fn disarm(&self) {
         let mut state = self.lock();
         state.traps.clear();
-        (state.fail_syncs, state.fail_writes) = (0, 0);
+        state.fail_syncs = 0;
+        state.fail_writes = 0;
     }
 
     /// After a [`TrapKind::Cut`] has fired: the time from which nothing takes effect, in nanoseconds, and the crash
@@ -306,11 +307,9 @@ impl Drive {
 
     /// Records that the process has opened all files of a class again.
     pub fn reopened(&self, class: FileClass) {
-        self.lock()
-            .failures
-            .iter_mut()
-            .filter(|failure| failure.class == class)
-            .for_each(|failure| failure.over = true);
+        for failure in self.lock().failures.iter_mut().filter(|failure| failure.class == class) {
+            failure.over = true;
+        }
     }
 
     /// All corruption ever injected.
@@ -633,7 +632,8 @@ impl File for SimFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        let (now, reserves) = (self.len()?, self.is_reserved()?);
+        let now = self.len()?;
+        let reserves = self.is_reserved()?;
         self.change(FileChange::SetLen(now.max(len)), if reserves { len } else { 0 })
     }
 

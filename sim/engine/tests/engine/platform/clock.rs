@@ -10,7 +10,8 @@ const SEC: Duration = Duration::from_secs(1);
 /// How long a task took by the machine's clock, and by the world's.
 async fn measure<F: Future<Output = ()> + Send + 'static>(machine: &Machine, task: F) -> (Duration, Duration) {
     let task = machine.spawn(async move {
-        let (local, global) = (SimInstant::now(), global_now());
+        let local = SimInstant::now();
+        let global = global_now();
         task.await;
         (local.elapsed(), Duration::from_nanos(global_now() - global))
     });
@@ -24,7 +25,8 @@ async fn sleep(duration: Duration) {
 
 fn world() -> (World, Machine, Machine) {
     let world = World::new(WorldConfig::default());
-    let (a, b) = (world.machine("a"), world.machine("b"));
+    let a = world.machine("a");
+    let b = world.machine("b");
     (world, a, b)
 }
 
@@ -51,7 +53,9 @@ fn timers_run_by_the_clock_of_their_machine() {
         let before = global_now();
         SimRuntime::sleep(SEC).await;
         assert!(near(Duration::from_nanos(global_now() - before), 1_000_000), "outside of machines time is exact");
-        [fast, slow].iter().for_each(Machine::kill);
+        for machine in &[fast, slow] {
+            machine.kill();
+        }
     });
 }
 
@@ -63,7 +67,8 @@ fn sleep_follows_clock_steps_and_drift_changes() {
             machine.set_clock_drift(0);
             drop(machine.boot(|platform| async move { drop(platform) }));
         }
-        let (stepped, drifting) = (machine.clone(), machine.clone());
+        let stepped = machine.clone();
+        let drifting = machine.clone();
         let change = SimRuntime::spawn(async move {
             SimRuntime::sleep(SEC).await;
             stepped.step_clock(4 * SEC);
@@ -82,6 +87,8 @@ fn sleep_follows_clock_steps_and_drift_changes() {
         let stepped = machine.clone();
         let (_, global) = measure(&machine, async move { stepped.step_clock(SEC) }).await;
         assert!(near(global, 0));
-        [machine, other].iter().for_each(Machine::kill);
+        for machine in &[machine, other] {
+            machine.kill();
+        }
     });
 }

@@ -48,7 +48,8 @@ impl Worker for Log {
 
 /// A process that writes everything it receives, and responds once that is durable.
 async fn process(platform: SimPlatform, node: u32) {
-    let (queue, (durable, watch)) = (Arc::default(), OrderedWatch::channel(0));
+    let queue = Arc::default();
+    let (durable, watch) = OrderedWatch::channel(0);
     let log = Log { disk: platform.disk().clone(), queue: Arc::clone(&queue), durable };
     let wake = platform.disk().start("log", log);
     for peer in (1..=MACHINES).filter(|peer| *peer != node) {
@@ -57,7 +58,9 @@ async fn process(platform: SimPlatform, node: u32) {
     let mut listener = platform.net().listen(&format!("n{node}:1")).await.unwrap();
     loop {
         let (mut read, mut write, _) = listener.accept().await.unwrap();
-        let (queue, wake, mut watch) = (queue.clone(), wake.clone(), watch.clone());
+        let queue = queue.clone();
+        let wake = wake.clone();
+        let mut watch = watch.clone();
         SimRuntime::spawn(async move {
             let mut buf = BytesMut::new();
             while let Ok(1..) = read.read(&mut buf).await {
@@ -103,12 +106,15 @@ fn hash(seed: u64) -> (u64, u64) {
     run(seed, move || async move {
         let world = World::new(WorldConfig { seed, ..WorldConfig::default() });
         let machines: Vec<_> = (1..=MACHINES).map(|node| world.machine(&format!("n{node}"))).collect();
-        machines.iter().for_each(boot);
+        for machine in &machines {
+            boot(machine);
+        }
         let mut rng = SplitMix::labelled(seed, "faults");
         for _ in 0..60 {
             SimRuntime::sleep(Duration::from_millis(rng.between(1, 200))).await;
             let machine = &machines[rng.below(3) as usize];
-            let (a, b) = (1 + rng.below(3) as u32, 1 + rng.below(3) as u32);
+            let a = 1 + rng.below(3) as u32;
+            let b = 1 + rng.below(3) as u32;
             match rng.below(10) {
                 0 => machine.kill(),
                 1 => machine.power_loss(),
@@ -119,12 +125,18 @@ fn hash(seed: u64) -> (u64, u64) {
                 6 => machine.drive().stall(Duration::from_millis(20)),
                 _ => {
                     world.network().heal_all();
-                    machines.iter().for_each(Machine::resume);
-                    machines.iter().filter(|machine| !machine.is_running()).for_each(boot);
+                    for machine in &machines {
+                        machine.resume();
+                    }
+                    for machine in machines.iter().filter(|machine| !machine.is_running()) {
+                        boot(machine);
+                    }
                 }
             }
         }
-        machines.iter().for_each(Machine::kill);
+        for machine in &machines {
+            machine.kill();
+        }
         SimRuntime::sleep(Duration::from_millis(1)).await;
         assert_eq!(world.network().connections(), 0, "destructors of all tasks ran");
         (world.trace().hash(), world.trace().events())

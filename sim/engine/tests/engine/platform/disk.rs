@@ -31,7 +31,8 @@ impl<F: FnOnce() + Send + 'static> Worker for Script<F> {
 
 /// Starts a worker that runs the script in one step. The flag is set when it is done.
 pub(crate) fn start(disk: &SimDisk, script: impl FnOnce(&SimDisk) + Send + 'static) -> Arc<Mutex<bool>> {
-    let (on, done) = (disk.clone(), Arc::default());
+    let on = disk.clone();
+    let done = Arc::default();
     disk.start("script", Script(Some(move || script(&on)), Arc::clone(&done)));
     done
 }
@@ -369,7 +370,8 @@ fn writing_outside_a_worker_is_a_bug() {
 #[should_panic(expected = "closing of /f on n1 outside a disk worker's step")]
 fn closing_an_unlinked_file_outside_a_worker_panics() {
     run(1, || async {
-        let (disk, kept) = (drive(1).boot(), Arc::new(Mutex::new(None)));
+        let disk = drive(1).boot();
+        let kept = Arc::new(Mutex::new(None));
         let keep = kept.clone();
         finish(&disk, move |disk| {
             *keep.lock().expect("free") = disk.open(Path::new("/f"), OpenMode::Create).ok();
@@ -395,7 +397,8 @@ fn a_worker_that_stops_may_close_an_unlinked_file() {
         fn done(&mut self, (): ()) {}
     }
     run(1, || async {
-        let (disk, alive) = (drive(1).boot(), Arc::new(()));
+        let disk = drive(1).boot();
+        let alive = Arc::new(());
         disk.start("holder", Holder(disk.clone(), None, alive.clone()));
         sleep(Duration::from_secs(1)).await;
         assert_eq!(Arc::strong_count(&alive), 1, "the worker is dropped");
@@ -426,7 +429,8 @@ fn a_wake_that_comes_early_is_not_lost() {
 #[test]
 fn disk_snapshot_restores_onto_independent_disks() {
     run(1, || async {
-        let (drive, other) = (super::disk::drive(1), super::disk::drive(2));
+        let drive = super::disk::drive(1);
+        let other = super::disk::drive(2);
         let disk = drive.boot();
         let put = |content: &'static [u8]| move |disk: &SimDisk| replace_file(disk, Path::new("/f"), content).unwrap();
         finish(&disk, put(b"before")).await;
@@ -440,7 +444,8 @@ fn disk_snapshot_restores_onto_independent_disks() {
         drive.exchange(&snapshot);
         other.exchange(&snapshot);
         assert!(read_file(&disk, Path::new("/f")).is_err(), "its process has ended");
-        let (disk, other) = (drive.boot(), other.boot());
+        let disk = drive.boot();
+        let other = other.boot();
         finish(&other, put(b"elsewhere")).await;
         assert_eq!(read_file(&disk, Path::new("/f")).unwrap(), b"before");
         assert_eq!(read_file(&other, Path::new("/f")).unwrap(), b"elsewhere");

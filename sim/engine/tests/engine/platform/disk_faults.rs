@@ -334,7 +334,8 @@ fn truncation_frees_allocated_space() {
         };
         drive.set_profile(full);
         finish(&disk, |disk| {
-            let (a, b) = (Path::new("/a"), Path::new("/b"));
+            let a = Path::new("/a");
+            let b = Path::new("/b");
             let b = disk.open(b, OpenMode::Create).unwrap();
             assert_eq!(b.write_at(0, b"x").unwrap_err().kind(), std::io::ErrorKind::StorageFull);
             disk.open(a, OpenMode::Existing).unwrap().set_len(56 << 10).unwrap();

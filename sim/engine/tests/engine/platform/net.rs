@@ -24,7 +24,8 @@ fn network(seed: u64) -> (Network, SimNet, SimNet) {
     network.set_profile(&LinkProfile { spike_per_mille: 0, retransmit_ns_max: 0, ..LinkProfile::default() });
     network.map("a", 1);
     network.map("b", 2);
-    let (a, b) = (network.boot(1), network.boot(2));
+    let a = network.boot(1);
+    let b = network.boot(2);
     (network, a, b)
 }
 
@@ -216,7 +217,9 @@ fn cancelled_connect_closes_accepted_connection() {
 
 #[test]
 fn reset_delivers_an_arbitrary_prefix() {
-    let (mut none, mut part, mut all) = (0, 0, 0);
+    let mut none = 0;
+    let mut part = 0;
+    let mut all = 0;
     for seed in 0..60 {
         let (len, mid) = run(seed, move || async move {
             let mut pair = pair(seed).await;
@@ -300,7 +303,8 @@ fn forgotten_connections_carry_nothing_and_new_ones_work() {
     run(1, || async {
         let (network, a, b) = network(1);
         let mut listener = b.listen("b:1").await.unwrap();
-        let (mut near, (read, write, _)) = (a.connect("b:1").await.unwrap(), listener.accept().await.unwrap());
+        let mut near = a.connect("b:1").await.unwrap();
+        let (read, write, _) = listener.accept().await.unwrap();
         let mut far = (read, write);
         send(&mut near, b"in flight").await.unwrap();
         assert_eq!(network.forget_connections(1, 2), 1);
@@ -328,7 +332,8 @@ fn firewalled_connect_hangs_while_open_connections_work() {
     run(1, || async {
         let (network, a, b) = network(1);
         let mut listener = b.listen("b:1").await.unwrap();
-        let (mut near, (read, write, _)) = (a.connect("b:1").await.unwrap(), listener.accept().await.unwrap());
+        let mut near = a.connect("b:1").await.unwrap();
+        let (read, write, _) = listener.accept().await.unwrap();
         network.refuse(1, 2);
         let mut connecting = Box::pin(a.connect("b:1"));
         assert!(SimRuntime::timeout(MS * 1_000, &mut connecting).await.is_err());
@@ -348,7 +353,8 @@ fn detained_bytes_arrive_after_a_new_connection_is_up() {
     run(1, || async {
         let (network, a, b) = network(1);
         let mut listener = b.listen("b:1").await.unwrap();
-        let (mut old, (read, write, _)) = (a.connect("b:1").await.unwrap(), listener.accept().await.unwrap());
+        let mut old = a.connect("b:1").await.unwrap();
+        let (read, write, _) = listener.accept().await.unwrap();
         let mut far = (read, write);
         send(&mut old, b"first ").await.unwrap();
         assert_eq!(receive(&mut far).await.0, "first ");

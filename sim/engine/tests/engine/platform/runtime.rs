@@ -44,7 +44,8 @@ fn a_sleep_keeps_its_time_when_polled_early_and_moved_between_tasks() {
 #[test]
 fn cancelled_timer_wakes_no_task_and_delays_no_other_timer() {
     run(1, || async {
-        let (start, mut polls) = (SimInstant::now(), 0);
+        let start = SimInstant::now();
+        let mut polls = 0;
         let mut cancelled = Some(SimRuntime::sleep(Duration::from_millis(1)));
         let mut kept = SimRuntime::sleep(Duration::from_millis(5));
         poll_fn(|cx| {
@@ -79,7 +80,8 @@ fn senders_and_lockers_are_served_in_order_of_arrival() {
         let mutex = Arc::new(SimMutex::new(Vec::new()));
         let held = mutex.lock().await;
         for number in 1..20 {
-            let (tx, mutex) = (tx.clone(), mutex.clone());
+            let tx = tx.clone();
+            let mutex = mutex.clone();
             SimRuntime::spawn(async move {
                 tx.send(number).await.unwrap();
             });
@@ -119,7 +121,8 @@ fn dropping_the_receiver_fails_waiting_senders_and_drops_messages() {
         let value = Arc::new(());
         tx.send(value.clone()).await.unwrap();
         let waiting = {
-            let (tx, value) = (tx.clone(), value.clone());
+            let tx = tx.clone();
+            let value = value.clone();
             SimRuntime::spawn(async move { tx.send(value).await })
         };
         SimRuntime::sleep(Duration::from_millis(1)).await;
@@ -147,7 +150,8 @@ fn watchers_wake_and_the_last_value_is_seen_before_the_end() {
         let seen = Arc::new(AtomicUsize::new(0));
         let mut tasks = Vec::new();
         for _ in 0..20 {
-            let (mut rx, seen) = (rx.clone(), seen.clone());
+            let mut rx = rx.clone();
+            let seen = seen.clone();
             tasks.push(SimRuntime::spawn(async move {
                 while rx.changed().await.is_ok() {
                     seen.fetch_add(*rx.borrow_watched(), Ordering::Relaxed);

@@ -5,7 +5,8 @@ macro_rules! terse_debug {
     ($name:ident: $($field:ident)*) => {
         impl std::fmt::Debug for $name {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                let (Self { $($field),* }, mut out) = (self, f.debug_struct(stringify!($name)));
+                let Self { $($field),* } = self;
+                let mut out = f.debug_struct(stringify!($name));
                 let default = Self::default();
                 $(if *$field != default.$field {
                     out.field(stringify!($field), $field);
@@ -185,7 +186,8 @@ impl KvResponse {
             (Self::History { revision, begins, changes, .. }, Self::History { changes: first, .. })
                 if (1..changes.len()).contains(&first.len()) =>
             {
-                let (changes, next) = (changes[..first.len()].to_vec(), Some(changes[first.len() - 1].mod_revision));
+                let next = Some(changes[first.len() - 1].mod_revision);
+                let changes = changes[..first.len()].to_vec();
                 *received == Self::History { revision: *revision, begins: *begins, changes, next }
             }
             _ => self == received,

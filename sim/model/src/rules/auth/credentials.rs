@@ -55,13 +55,15 @@ pub(crate) fn identities(run: &Run<'_>, call: &Call) -> Vec<Caller> {
 pub(super) fn expiry(run: &Run<'_>, call: &Call) -> Expiry {
     let Credential::Token(token) = &call.credential else { return Expiry::NotYet };
     let Some((issue, _)) = issue(run, token) else { return Expiry::NotYet };
-    let ((issued_min, issued_max), (now_min, now_max)) = (cluster_time(run, issue), cluster_time(run, call));
+    let (issued_min, issued_max) = cluster_time(run, issue);
+    let (now_min, now_max) = cluster_time(run, call);
     let ttl = run.environment.node(call.node).token_ttl;
     if now_max.saturating_sub(issued_min) < ttl {
         return Expiry::NotYet;
     }
     // The margins are for the drift of the node's clock.
-    let (ttl_ns, uses) = (ttl.as_nanos() as u64, run.sent.iter().filter(|it| it.node == call.node));
+    let ttl_ns = ttl.as_nanos() as u64;
+    let uses = run.sent.iter().filter(|it| it.node == call.node);
     let mut uses = uses.filter(|it| it.credential == call.credential || token_of(it) == Some(token));
     let is_prompt = |it: &Call, since_ns: u64| it.completed_ns.saturating_sub(since_ns) < ttl_ns / 10 * 8;
     // One operation reaches one process.
@@ -87,7 +89,8 @@ pub(super) fn expiry(run: &Run<'_>, call: &Call) -> Expiry {
 
 /// Bounds the cluster time that the node of a call has seen.
 fn cluster_time(run: &Run<'_>, call: &Call) -> (Duration, Duration) {
-    let (steps, window) = (&run.timeline.steps, local_window(run, call));
+    let steps = &run.timeline.steps;
+    let window = local_window(run, call);
     let last = &steps[*window.end()];
     let passed = Duration::from_nanos(call.completed_ns.saturating_sub(last.applied_ns)).mul_f64(1.1);
     let next = steps.get(window.end() + 1).map_or(Duration::ZERO, |next| next.context.time);

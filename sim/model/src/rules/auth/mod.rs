@@ -128,7 +128,8 @@ fn check_served(run: &Run<'_>, call: &Call, coverage: &mut Coverage) -> Result<(
     if is_compound(call) && Requirement::of(&call.request) == Requirement::Permissions {
         return Ok(());
     }
-    let (callers, mut errors) = (identities(run, call), Vec::new());
+    let callers = identities(run, call);
+    let mut errors = Vec::new();
     for (step, caller) in deciding(run, call).iter().flat_map(|step| callers.iter().map(move |it| (step, it))) {
         match (step.state.authorize(&step.context, caller, &call.request), caller) {
             (Err(error), _) => errors.push(error),

@@ -34,7 +34,8 @@ fn a_request_is_served_exactly_with_its_permissions() {
     let range = |end: &str| KvRequest::Range(crate::api::kv::Range::of(KeyRange { key: "a".into(), end: end.into() }));
     let cases = [(get("a"), true), (range("c").into(), true), (range("c0").into(), false), (put("a", "1"), false)];
     for (request, is_permitted) in cases {
-        let (mut served, mut denied) = (with_ann(), with_ann());
+        let mut served = with_ann();
+        let mut denied = with_ann();
         served.call(request.clone()).credential = Credential::Password(ANN);
         denied.call_with(request, Outcome::Rejected(Rejection::PermissionDenied)).credential =
             Credential::Password(ANN);
@@ -70,7 +71,8 @@ fn a_token_lives_while_it_is_used() {
     for _ in 0..3 {
         run.wait(Duration::from_secs(200));
         let call = run.call(get("a"));
-        (call.operation, call.credential) = (operation, Credential::Token("t".into()));
+        call.operation = operation;
+        call.credential = Credential::Token("t".into());
     }
     assert_eq!(run.violated(), None);
     run.calls.last_mut().unwrap().outcome = UNAUTHENTICATED;
@@ -85,11 +87,15 @@ fn a_replayed_write_keeps_a_token_alive() {
     let outcome = run.call(put("a", "1")).outcome.clone();
     run.wait(Duration::from_secs(250));
     run.call_with(put("a", "1"), outcome).is_replayed = true;
-    run.calls[first..].iter_mut().for_each(|call| call.idempotency_key = Some("k".into()));
+    for call in &mut run.calls[first..] {
+        call.idempotency_key = Some("k".into());
+    }
     run.wait(Duration::from_secs(250));
     run.append(crate::log::Command::Nothing);
     run.call(get("a"));
-    run.calls[first..].iter_mut().for_each(|call| call.credential = Credential::Token("t".into()));
+    for call in &mut run.calls[first..] {
+        call.credential = Credential::Token("t".into());
+    }
     assert_eq!(run.violated(), None);
 }
 

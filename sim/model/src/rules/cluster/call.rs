@@ -24,7 +24,8 @@ pub(super) struct ClusterCall<'a> {
 impl<'a> ClusterCall<'a> {
     pub(super) fn new(run: &'a Run<'a>, call: &'a Call) -> Option<Self> {
         let Request::Cluster(request) = &call.request else { return None };
-        let (timeline, is_linearizable) = (run.timeline, request.is_linearizable());
+        let timeline = run.timeline;
+        let is_linearizable = request.is_linearizable();
         let first = if is_linearizable { timeline.before(call.sent_ns) } else { timeline.at_index(call.node_index) };
         let configurations = run.environment.raft.window(call, is_linearizable);
         Some(Self { run, call, request, steps: first..=timeline.until(call.completed_ns), configurations })

@@ -134,7 +134,8 @@ fn usage(state: &State, prefix: &ByteString) -> BTreeMap<ByteString, PrefixUsage
 }
 
 fn lists_alarms(call: &ClusterCall<'_>, state: &State, kind: Option<AlarmKind>, listed: &BTreeSet<Alarm>) -> bool {
-    let (raised, is_wanted) = (&state.cluster.alarms, |alarm: &Alarm| kind.is_none_or(|kind| alarm.kind == kind));
+    let raised = &state.cluster.alarms;
+    let is_wanted = |alarm: &Alarm| kind.is_none_or(|kind| alarm.kind == kind);
     let omits_quota = kind != Some(AlarmKind::Corrupt) && !listed.iter().any(|alarm| alarm.kind == AlarmKind::NoSpace);
     raised.iter().all(|alarm| listed.contains(alarm) || !is_wanted(alarm))
         && !(state.is_over_quota() && omits_quota)
@@ -189,13 +190,14 @@ fn check_recovery(calls: &[ClusterCall<'_>]) -> Result<(), Violation> {
     let is_impaired = |nodes: &&Nodes| has_two_voters(nodes) || !nodes.keys().all(|id| recovered.contains(id));
     // The leader reports a slow follower for a minute after it last needed a purged entry. The client waits less.
     let had_slow_follower = reason.contains("cannot keep up with what is written");
-    match call.run.environment.raft.has_slow_links()
+    if call.run.environment.raft.has_slow_links()
         || had_slow_follower
         || call.configurations.iter().any(is_impaired)
         || call.states().any(rejects_writes_soon)
     {
-        true => Ok(()),
-        false => Err(call.call.violates(BECOMES_HEALTHY, "all members run, and there is no alarm")),
+        Ok(())
+    } else {
+        Err(call.call.violates(BECOMES_HEALTHY, "all members run, and there is no alarm"))
     }
 }
 

@@ -67,7 +67,9 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violat
             return Err(call.violates(PROGRESS, "all faults have ended"));
         }
     }
-    calls.iter().filter_map(goal_of).for_each(|goal| coverage.count(goal));
+    for goal in calls.iter().filter_map(goal_of) {
+        coverage.count(goal);
+    }
     let mvcc = &run.timeline.last().mvcc;
     coverage.add(RESTORED, mvcc.is_restored.into());
     coverage.add(JUMPED, (mvcc.revision >= RESTORE_JUMP).into());

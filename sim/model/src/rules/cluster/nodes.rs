@@ -92,9 +92,11 @@ fn is_justified(call: &ClusterCall<'_>, result: Result<&ClusterResponse, Rejecti
 
 /// A node that was never a voter may not know of its admission, and so may ask to join again.
 fn check_removed(run: &Run<'_>) -> Result<(), Violation> {
-    let (mut voters, mut removed) = (BTreeSet::<u64>::new(), BTreeSet::<u64>::new());
+    let mut voters = BTreeSet::<u64>::new();
+    let mut removed = BTreeSet::<u64>::new();
     for configuration in run.environment.raft.configurations.iter().filter(|it| it.committed_ns.is_some()) {
-        let (index, nodes) = (configuration.index, &configuration.nodes);
+        let index = configuration.index;
+        let nodes = &configuration.nodes;
         if let Some((id, node)) = nodes.iter().find(|(id, _)| removed.contains(*id)) {
             let explanation = format!("{} ({id:016x}) is a member again at index {index}", node.name);
             return Err(Violation::new(STAYS_OUT, explanation, []));

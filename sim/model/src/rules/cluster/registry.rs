@@ -20,7 +20,8 @@ pub(super) fn check(run: &Run<'_>, calls: &[ClusterCall<'_>]) -> Result<(), Viol
     let registry = |step: usize| &steps[step].state.cluster;
     // The changes before a restore have other clients, and the new cluster clears the registry.
     let is_own = |step: usize| {
-        let (before, after) = (&steps[step - 1].state.mvcc, &steps[step].state.mvcc);
+        let before = &steps[step - 1].state.mvcc;
+        let after = &steps[step].state.mvcc;
         after.is_restored == run.timeline.last().mvcc.is_restored && before.cluster == after.cluster
     };
     let changes: Vec<_> =
@@ -37,7 +38,8 @@ pub(super) fn check(run: &Run<'_>, calls: &[ClusterCall<'_>]) -> Result<(), Viol
     };
     assign((0..calls.len()).filter(|call| needs_step(calls[*call])), |_| changes.clone(), fits).map_err(|call| {
         let ClusterCall { call, steps, configurations, .. } = calls[call];
-        let (first, last) = (registry(*steps.start()), registry(*steps.end()));
+        let first = registry(*steps.start());
+        let last = registry(*steps.end());
         call.violates(NOTHING_LOST, format!("the registry went from {first:?} to {last:?}, with {configurations:?}"))
     })?;
 
@@ -46,7 +48,9 @@ pub(super) fn check(run: &Run<'_>, calls: &[ClusterCall<'_>]) -> Result<(), Viol
         |step: usize| configurations.iter().any(|it| registry(step - 1).pruned(&it.nodes) == *registry(step));
     let requested = changes.iter().copied().filter(|step| !is_pruned(*step));
     assign(requested, |_| (0..calls.len()).collect(), |step, call| fits(call, step)).map(drop).map_err(|step| {
-        let (index, before, after) = (steps[step].index, registry(step - 1), registry(step));
+        let index = steps[step].index;
+        let before = registry(step - 1);
+        let after = registry(step);
         Violation::new(CHANGE_IS_REQUESTED, format!("index {index} changes {before:?} to {after:?}"), [])
     })
 }

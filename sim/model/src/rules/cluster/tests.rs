@@ -18,14 +18,16 @@ fn cluster() -> TestRun {
     configure(&mut run, &[1, 2, 3]);
     let raft = &mut run.environment.raft;
     raft.uptimes = (1..=3).map(|id| (format!("n{id}"), std::iter::once(0..u64::MAX).collect())).collect();
-    (raft.leaders, raft.recovered) = ([(1, (1, 0))].into(), [1, 2, 3].into());
+    raft.leaders = [(1, (1, 0))].into();
+    raft.recovered = [1, 2, 3].into();
     run.call(put("a", "1"));
     run
 }
 
 fn configure(run: &mut TestRun, ids: &[u64]) {
     let node = |id: &u64| (*id, Node { name: format!("n{id}"), addrs: vec![format!("n{id}:1")], is_voter: true });
-    let (index, now_ns) = (run.environment.raft.configurations.len() as u64, run.step());
+    let index = run.environment.raft.configurations.len() as u64;
+    let now_ns = run.step();
     let nodes = ids.iter().map(node).collect();
     run.environment.raft.configurations.push(Configuration {
         index,
@@ -67,7 +69,8 @@ fn health(is_healthy: bool) -> Outcome {
 
 #[test]
 fn the_registry_is_linearizable() {
-    let (mut run, list) = (cluster(), MemberList { linearizable: true });
+    let mut run = cluster();
+    let list = MemberList { linearizable: true };
     let add = MemberAdd { urls: vec!["http://x:1".to_owned()], is_learner: false };
     let before = commit(&mut run, &list);
     change(&mut run, add.clone());

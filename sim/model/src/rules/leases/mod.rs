@@ -54,7 +54,9 @@ pub(super) fn expire(state: &mut State, tick: &Entry, coverage: &mut Coverage) -
     let mut left = BTreeSet::from_iter(&tick.observed.leases);
     let mut leases: Vec<_> = state.leases.iter().copied().collect();
     leases.sort_by_key(|lease| (lease.expiry, lease.id));
-    let (mut work, mut expired, mut is_postponing) = (0, 0, false);
+    let mut work = 0;
+    let mut expired = 0;
+    let mut is_postponing = false;
     for lease in leases {
         let violation = |property, what| {
             let explanation = format!("the tick at index {}, {:?}, {what} {lease:?}", tick.index, tick.time);
@@ -67,7 +69,8 @@ pub(super) fn expire(state: &mut State, tick: &Entry, coverage: &mut Coverage) -
             (false, true) if is_postponing => return violation(NOT_LATE, "left an earlier lease, but revoked"),
             (false, true) => {
                 let keys = state.lease_keys(lease.id).count();
-                (work, expired) = (work + 1 + keys, expired + 1);
+                work += 1 + keys;
+                expired += 1;
                 coverage.add(EXPIRED, (keys > 0).into());
                 state.revoke(lease.id).expect("the lease exists");
             }
@@ -85,7 +88,8 @@ pub(super) fn renewals(stream: &Call) -> Vec<Call> {
         let request = Request::Lease(LeaseRequest::Renew { id });
         Call { request, completed_ns, outcome, messages: Vec::new(), ..stream.clone() }
     };
-    let (mut calls, mut pending) = (Vec::new(), ids.clone());
+    let mut calls = Vec::new();
+    let mut pending = ids.clone();
     for (received_ns, response) in &stream.messages {
         let at = pending.iter().position(|id| Some(*id) == renewed_id(response));
         calls.extend(at.map(|at| renewal(pending.remove(at), *received_ns, Outcome::Ok(response.clone()))));

@@ -16,7 +16,8 @@ pub(super) const OBSERVED: Goal = ("observers that saw a change", 10);
 
 pub(super) fn check(run: &Run<'_>, call: &Call, name: &ByteString, coverage: &mut Coverage) -> Result<(), Violation> {
     // One tick can have several revisions, so the leaders are taken from the history and not from the steps.
-    let (mvcc, queue) = (&run.timeline.last().mvcc, queue_range(name));
+    let mvcc = &run.timeline.last().mvcc;
+    let queue = queue_range(name);
     let leader = |revision| {
         mvcc.keys_at(revision)
             .range::<ByteString, _>(queue.bounds())
@@ -24,7 +25,8 @@ pub(super) fn check(run: &Run<'_>, call: &Call, name: &ByteString, coverage: &mu
             .min_by_key(|kv| kv.create_revision)
     };
     let start = run.timeline.before(call.sent_ns);
-    let (mut from, mut previous) = (run.timeline.steps[start].state.mvcc.revision, None);
+    let mut from = run.timeline.steps[start].state.mvcc.revision;
+    let mut previous = None;
     for (received_ns, message) in &call.messages {
         let Response::Lock(LockResponse::Leader { revision, kv }) = message else { continue };
         let steps = &run.timeline.steps[start..=run.timeline.until(*received_ns)];
@@ -45,7 +47,8 @@ pub(super) fn check(run: &Run<'_>, call: &Call, name: &ByteString, coverage: &mu
         if let Some(missed) = missed.filter(|_| now.compacted <= from) {
             return Err(call.violates(OBSERVES_ALL, format!("it missed {missed:?} before {message:?}")));
         }
-        (from, previous) = (*revision, Some(kv));
+        from = *revision;
+        previous = Some(kv);
     }
     coverage.add(OBSERVED, (call.messages.len() > 1).into());
     match call.outcome {

@@ -55,7 +55,8 @@ pub(super) fn check(attempt: Attempt<'_>, coverage: &mut Coverage) -> Result<(),
 }
 
 fn check_grant(attempt: Attempt<'_>, response: &LockResponse, coverage: &mut Coverage) -> Result<(), Violation> {
-    let (Attempt { run, call, request }, window) = (attempt, attempt.window());
+    let Attempt { run, call, request } = attempt;
+    let window = attempt.window();
     let holder = |step| first(attempt, step);
     let is_reported = |step: &&Step| match response {
         LockResponse::Locked { revision, .. } | LockResponse::Elected { revision, .. } => {
@@ -110,7 +111,8 @@ fn check_grant(attempt: Attempt<'_>, response: &LockResponse, coverage: &mut Cov
 }
 
 fn check_timeout(attempt: Attempt<'_>, token: i64, waited_ms: u64) -> Result<(), Violation> {
-    let (Attempt { run, call, request }, window) = (attempt, attempt.window());
+    let Attempt { run, call, request } = attempt;
+    let window = attempt.window();
     if !matches!(request.method, AcquireMethod::Post { wait_ms: Some(wait_ms), .. } if wait_ms <= waited_ms) {
         return Err(call.violates(JUSTIFIED, "its time had not passed"));
     }
@@ -129,7 +131,8 @@ fn check_timeout(attempt: Attempt<'_>, token: i64, waited_ms: u64) -> Result<(),
 }
 
 fn check_rejection(attempt: Attempt<'_>, rejection: Rejection) -> Result<(), Violation> {
-    let (Attempt { run, call, request }, window) = (attempt, attempt.window());
+    let Attempt { run, call, request } = attempt;
+    let window = attempt.window();
     let mut steps = window.iter().zip(&window[1..]).map(|(before, after)| (&before.state, &after.state));
     let is_justified = match (rejection, request.new_ttl_s()) {
         // The REST API renews its lease while the call waits.

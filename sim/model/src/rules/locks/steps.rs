@@ -30,7 +30,8 @@ pub(in crate::rules) fn explains(run: &Run<'_>, step: usize) -> bool {
 
 /// The violation of a step that no call has caused, if it deletes the key of a holder.
 pub(in crate::rules) fn removed_holder(run: &Run<'_>, step: usize) -> Option<Violation> {
-    let (before, after) = (&run.timeline.steps[step - 1], &run.timeline.steps[step]);
+    let before = &run.timeline.steps[step - 1];
+    let after = &run.timeline.steps[step];
     let Event { kv: None, prev_kv: Some(kv), .. } = only_event(before, after)? else { return None };
     let is_first = |it: &Attempt<'_>| before.state.queue(&it.request.name, it.request.is_rest()).first() == Some(&kv);
     let owners = Attempt::all(run).filter(|it| it.may_own(&before.state, kv) && is_first(it));
@@ -42,7 +43,8 @@ pub(in crate::rules) fn removed_holder(run: &Run<'_>, step: usize) -> Option<Vio
 
 /// A call appends at most one entry.
 pub(super) fn check_entries(run: &Run<'_>) -> Result<(), Violation> {
-    let (steps, attempts) = (&run.timeline.steps, Vec::from_iter(Attempt::all(run)));
+    let steps = &run.timeline.steps;
+    let attempts = Vec::from_iter(Attempt::all(run));
     let creates = |step: &usize| only_event(&steps[step - 1], &steps[*step]).is_some_and(|it| it.prev_kv.is_none());
     let entries = (1..steps.len()).filter(creates).filter(|step| explains(run, *step));
     let assigned = assign(entries, |_| (0..attempts.len()).collect(), |step, call| may_cause(attempts[call], step));
@@ -53,7 +55,8 @@ pub(super) fn check_entries(run: &Run<'_>) -> Result<(), Violation> {
 
 fn may_cause(attempt: Attempt<'_>, step: usize) -> bool {
     let Attempt { run, call, .. } = attempt;
-    let (before, after) = (&run.timeline.steps[step - 1], &run.timeline.steps[step]);
+    let before = &run.timeline.steps[step - 1];
+    let after = &run.timeline.steps[step];
     if after.applied_ns < call.sent_ns {
         return false;
     }

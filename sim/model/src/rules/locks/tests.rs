@@ -80,10 +80,9 @@ fn a_grant_needs_the_oldest_key() {
 #[test]
 fn a_grant_needs_permission_when_it_is_made() {
     let (mut run, waiter) = contended(AcquireMethod::Campaign);
-    let (user, role) = (ROOT.into(), ROOT.into());
     for change in [
         Change::AddUser(ROOT.into(), NewPassword::Hashed("one")),
-        Change::GrantRole { user, role },
+        Change::GrantRole { user: ROOT.into(), role: ROOT.into() },
         Change::Enable(true),
     ] {
         run.call(Request::Auth(AuthRequest::Change(change)));
@@ -160,7 +159,9 @@ fn a_retry_may_revoke_its_lease_before_the_first_attempt_is_sent() {
     run.complete(retry, Outcome::Unknown);
     run.calls[first].sent_ns = run.step();
     run.complete(first, Outcome::Unknown);
-    run.calls.iter_mut().for_each(|call| call.idempotency_key = Some("k".into()));
+    for call in &mut run.calls {
+        call.idempotency_key = Some("k".into());
+    }
     assert_eq!(run.violated(), None);
 }
 

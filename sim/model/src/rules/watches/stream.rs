@@ -47,12 +47,20 @@ pub(super) struct StreamChecker<'a> {
 
 impl<'a> StreamChecker<'a> {
     pub(super) fn new(context: &'a WatchContext<'a>, coverage: &'a mut Coverage) -> Self {
-        let (mut requests, progress_requests, watchers, ids, next_id, unfinished): (VecDeque<_>, _, _, _, _, _) =
-            Default::default();
+        let mut requests = VecDeque::new();
         if let WatchStream::Rest(watch) = &context.request.stream {
             requests.push_back(StreamRequest::Create(as_create(watch)));
         }
-        Self { context, coverage, requests, progress_requests, watchers, ids, next_id, unfinished }
+        Self {
+            context,
+            coverage,
+            requests,
+            progress_requests: 0,
+            watchers: BTreeMap::new(),
+            ids: BTreeSet::new(),
+            next_id: 0,
+            unfinished: None,
+        }
     }
 
     pub(super) fn receive(&mut self, at_ns: u64, message: &WatchResponse) -> Checked {
@@ -63,7 +71,8 @@ impl<'a> StreamChecker<'a> {
             WatchResponse::Created { id, revision } => self.created(at_ns, id, revision)?,
             WatchResponse::Refused(why) => self.refused(at_ns, why)?,
             WatchResponse::Events { id, revision, ref events, is_fragment } => {
-                let (is_rest, mvcc) = (self.context.is_rest(), &self.context.run.timeline.last().mvcc);
+                let is_rest = self.context.is_rest();
+                let mvcc = &self.context.run.timeline.last().mvcc;
                 let is_large = |it: &Event| mvcc.revisions_from(it.revision).take(1).any(|it| it.events.len() >= 100);
                 self.coverage.add(LARGE_REVISIONS, events.iter().any(is_large).into());
                 let watcher = self.watcher(id)?;
@@ -93,7 +102,8 @@ impl<'a> StreamChecker<'a> {
 
     /// Checks the outcome of the call.
     pub(super) fn end(&mut self) -> Checked {
-        let (context, call) = (self.context, self.context.call);
+        let context = self.context;
+        let call = self.context.call;
         match call.outcome {
             // Its message is checked already.
             Outcome::Rejected(Rejection::Compacted) if context.is_rest() => Ok(()),
@@ -167,18 +177,23 @@ impl<'a> StreamChecker<'a> {
             create.range.key = "\0".into();
         }
         let KeyRange { key, end } = &create.range;
-        let error = match () {
-            () if create.start_revision < 0 => Some(Rejection::Compacted),
-            () if !matches!(**end, [] | [0]) && end <= key => Some(Rejection::EmptyWatchRange),
-            () if create.watch_id != 0 && self.ids.contains(&create.watch_id) => Some(Rejection::DuplicateWatchId),
-            () if key.len() > KEY_BYTES_MAX || end.len() > KEY_BYTES_MAX + 1 => Some(Rejection::KeyTooLong),
-            () => None,
+        let error = if create.start_revision < 0 {
+            Some(Rejection::Compacted)
+        } else if !matches!(**end, [] | [0]) && end <= key {
+            Some(Rejection::EmptyWatchRange)
+        } else if create.watch_id != 0 && self.ids.contains(&create.watch_id) {
+            Some(Rejection::DuplicateWatchId)
+        } else if key.len() > KEY_BYTES_MAX || end.len() > KEY_BYTES_MAX + 1 {
+            Some(Rejection::KeyTooLong)
+        } else {
+            None
         };
         Ok((create, error))
     }
 
     fn created(&mut self, at_ns: u64, id: i64, revision: i64) -> Checked {
-        let (context, (create, error)) = (self.context, self.answer_create()?);
+        let context = self.context;
+        let (create, error) = self.answer_create()?;
         let start = if let WatchStream::Rest(watch) = &context.request.stream { watch.start() } else { None };
         let error = error.or(start.filter(|start| start.revision > revision).map(|_| Rejection::FutureRevision));
         require(error.is_none(), ANSWERS_REQUESTS, || format!("{create:?} must get {error:?}"))?;
@@ -190,7 +205,8 @@ impl<'a> StreamChecker<'a> {
         }
         require(id == expected, ANSWERS_REQUESTS, || format!("{create:?} must get the id {expected}"))?;
 
-        let (steps, own) = (&context.run.timeline.steps, context.own_revision(at_ns));
+        let steps = &context.run.timeline.steps;
+        let own = context.own_revision(at_ns);
         let is_current = |step: &usize| {
             let mvcc = &steps[*step].state.mvcc;
             mvcc.revision == revision && mvcc.cluster.is_some() && revision >= own
@@ -212,7 +228,8 @@ impl<'a> StreamChecker<'a> {
     }
 
     fn refused(&mut self, at_ns: u64, why: Rejection) -> Checked {
-        let (context, (create, error)) = (self.context, self.answer_create()?);
+        let context = self.context;
+        let (create, error) = self.answer_create()?;
         let is_justified = match error.filter(|it| *it == Rejection::Compacted || why != Rejection::Unauthenticated) {
             Some(error) => why == error,
             None if why == Rejection::TooManyWatchers => self.ids.len() >= WATCHERS_MIN && context.has_little_memory(),
@@ -245,7 +262,8 @@ impl<'a> StreamChecker<'a> {
 
     /// The server has canceled a watcher.
     fn canceled(&mut self, at_ns: u64, id: i64, why: Rejection) -> Checked {
-        let (context, watcher) = (self.context, self.watcher(id)?);
+        let context = self.context;
+        let watcher = self.watcher(id)?;
         let is_revoked = context.authorizes(context.steps(context.first, at_ns), &watcher.create.range, Err(why));
         let is_too_large =
             why == Rejection::ResponseTooLarge && !watcher.create.fragment && context.has_little_memory();
@@ -257,7 +275,8 @@ impl<'a> StreamChecker<'a> {
 
     /// Whether the whole stream may get this error.
     fn may_reject(&self, why: Rejection) -> bool {
-        let (context, at_ns) = (self.context, self.context.call.completed_ns);
+        let context = self.context;
+        let at_ns = self.context.call.completed_ns;
         let steps = context.steps(context.first, at_ns);
         let is_unsupported = steps.iter().any(|step| step.context.version < HISTORY_VERSION);
         if why == Rejection::UnsupportedVersion {

@@ -52,7 +52,8 @@ fn events(events: &[Event], is_fragment: bool) -> WatchResponse {
 fn wrong_messages_are_rejected() {
     let (run, all) = history();
     let without_prev = all[2..].iter().map(|event| Event { prev_kv: None, ..event.clone() }).collect::<Vec<_>>();
-    let (cancel, canceled) = (Sent(StreamRequest::Cancel { id: 0 }), Canceled { id: 0, why: None });
+    let cancel = Sent(StreamRequest::Cancel { id: 0 });
+    let canceled = Canceled { id: 0, why: None };
     for (messages, expected) in [
         (vec![from(2), CREATED, events(&all, false), ASKED, Progress { revision: 4 }], None),
         (vec![from(2), CREATED, events(&all[1..], false)], Some(DELIVERS_CHANGES)),
@@ -136,7 +137,8 @@ fn a_watch_from_a_future_revision_needs_no_progress_notification() {
     for (start_revision, violated) in [(4, Some(MAKES_PROGRESS)), (5, None)] {
         let mut run = etcd(&history().0, &[from(start_revision), CREATED, ASKED]);
         let call = run.calls.last_mut().unwrap();
-        (call.is_after_faults, call.completed_ns) = (true, call.completed_ns + 2_000_000_000);
+        call.is_after_faults = true;
+        call.completed_ns += 2_000_000_000;
         assert_eq!(run.violated(), violated);
     }
 }

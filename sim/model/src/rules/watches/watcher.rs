@@ -52,12 +52,11 @@ impl<'a> Watcher<'a> {
         pending.reverse();
         // In etcd's API, previous values are missing only if the start revision was compacted before the creation.
         let is_compacted = |step: &Step| !context.is_rest() && step.state.mvcc.compacted == next;
-        let starts_with_prev_kv = match is_compacted(&timeline.steps[created]) {
-            true => Some(false),
-            false => {
-                let mut possible = context.steps(created, at_ns).iter().take_while(|it| it.state.mvcc.revision == now);
-                (!possible.any(is_compacted)).then_some(true)
-            }
+        let starts_with_prev_kv = if is_compacted(&timeline.steps[created]) {
+            Some(false)
+        } else {
+            let mut possible = context.steps(created, at_ns).iter().take_while(|it| it.state.mvcc.revision == now);
+            (!possible.any(is_compacted)).then_some(true)
         };
         Self {
             context,
@@ -104,7 +103,8 @@ impl<'a> Watcher<'a> {
         require(self.is_permitted_since(self.next, at_ns), EVENT_IS_AUTHORIZED, || {
             format!("the client may not read {:?} since revision {}", self.create.range, self.next)
         })?;
-        (self.next, self.is_unfinished) = (self.next + i64::from(!is_fragment), is_fragment);
+        self.next += i64::from(!is_fragment);
+        self.is_unfinished = is_fragment;
         Ok(())
     }
 

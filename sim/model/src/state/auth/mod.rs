@@ -130,7 +130,9 @@ impl Auth {
             _ => {}
         }
         self.revision += 1;
-        let (users, roles, now) = (Rc::make_mut(&mut self.users), Rc::make_mut(&mut self.roles), self.revision);
+        let users = Rc::make_mut(&mut self.users);
+        let roles = Rc::make_mut(&mut self.roles);
+        let now = self.revision;
         match change {
             Change::Enable(is_enabled) => self.is_enabled = *is_enabled,
             Change::AddUser(name, password) => {
@@ -157,7 +159,9 @@ impl Auth {
             }
             Change::DeleteRole(name) => {
                 roles.remove(name).ok_or(RoleNotFound)?;
-                users.values_mut().for_each(|user| _ = user.roles.remove(name));
+                for user in users.values_mut() {
+                    user.roles.remove(name);
+                }
             }
             Change::GrantPermission(role, permission) => {
                 let (range, access): Permission = permission.clone().ok_or(Rejection::NoPermissionGiven)?;
@@ -175,7 +179,8 @@ impl Auth {
 impl User {
     fn set_password(&mut self, new: NewPassword, revision: u64) {
         self.password = if let NewPassword::Plain(it) | NewPassword::Hashed(it) = new { Some(it) } else { None };
-        (self.password_since, self.tokens_since) = (revision, revision);
+        self.password_since = revision;
+        self.tokens_since = revision;
     }
 }
 

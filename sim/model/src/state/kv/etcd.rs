@@ -70,7 +70,8 @@ impl State {
 
     pub(super) fn delete(&mut self, delete: &Delete) -> KvResponse {
         let kvs = self.mvcc.delete(|kv| delete.range.contains(&kv.key));
-        let (deleted, prev_kvs) = (kvs.len() as i64, if delete.prev_kv { kvs } else { Vec::new() });
+        let deleted = kvs.len() as i64;
+        let prev_kvs = if delete.prev_kv { kvs } else { Vec::new() };
         KvResponse::Delete { revision: self.mvcc.revision, deleted, prev_kvs }
     }
 

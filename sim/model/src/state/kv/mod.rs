@@ -54,7 +54,8 @@ impl State {
         }
         // The old cluster may have started its history after the backup.
         if mvcc.is_restored {
-            (mvcc.revision, self.cluster) = (mvcc.revision.max(1) + RESTORE_JUMP, Cluster::default());
+            mvcc.revision = mvcc.revision.max(1) + RESTORE_JUMP;
+            self.cluster = Cluster::default();
         }
         mvcc.began = mvcc.revision;
         mvcc.revision = mvcc.revision.max(1);

@@ -40,7 +40,8 @@ impl State {
 
     /// The response to a write whose condition does not hold.
     fn failed(&self, key: &ByteString, condition: Option<&Condition>) -> Option<KvResponse> {
-        let (revision, kv) = (self.mvcc.revision, self.mvcc.keys().get(key));
+        let revision = self.mvcc.revision;
+        let kv = self.mvcc.keys().get(key);
         let failed = KvResponse::ConditionFailed { revision, mod_revision: kv.map(|kv| kv.mod_revision) };
         (!condition?.holds(kv)).then_some(failed)
     }
@@ -70,7 +71,8 @@ impl State {
 
     /// The changes that the history has, and the put that was current where it begins.
     pub(super) fn history(&self, request: &History) -> Result<KvResponse, Rejection> {
-        let (mvcc, before) = (&self.mvcc, request.before.unwrap_or(i64::MAX));
+        let mvcc = &self.mvcc;
+        let before = request.before.unwrap_or(i64::MAX);
         if before <= mvcc.compacted {
             return Err(Rejection::Compacted);
         }

@@ -26,7 +26,10 @@ pub(super) async fn send(exchange: &Exchange, request: &AuthRequest) -> Result<A
     match request {
         AuthRequest::Status => response.status = Some((fields.bool((2, "enabled")), fields.uint((3, "authRevision")))),
         // The header is read after the password is verified.
-        AuthRequest::Login(_) => (response.revision, response.token) = (None, Some(fields.text((2, "token")))),
+        AuthRequest::Login(_) => {
+            response.revision = None;
+            response.token = Some(fields.text((2, "token")));
+        }
         AuthRequest::GetUser(_) => response.roles = Some(vec![fields.texts((2, "roles"))]),
         AuthRequest::ListUsers => response.names = Some(fields.texts((2, "users"))),
         AuthRequest::GetRole { name, .. } => {

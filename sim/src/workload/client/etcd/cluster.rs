@@ -44,7 +44,8 @@ pub(super) async fn send(exchange: &Exchange, request: &ClusterRequest) -> Resul
         check_header(exchange, &response)?;
     }
     let members = |field| response.messages((field, "members")).iter().map(member).collect();
-    let (revision, hash) = (response.revision(), || response.uint((2, "hash")) as u32);
+    let revision = response.revision();
+    let hash = || response.uint((2, "hash")) as u32;
     Ok(match method {
         MEMBER_ADD => {
             let added = response.message((2, "member")).map(|added| member(&added).id);
@@ -62,7 +63,8 @@ pub(super) async fn send(exchange: &Exchange, request: &ClusterRequest) -> Resul
         STATUS => status(&response).ok_or_else(|| unexpected(&response))?,
         HASH => ClusterResponse::Hash { revision, hashed: revision, compacted: None, hash: hash() },
         HASH_KV => {
-            let (compacted, hashed) = (response.int((3, "compact_revision")), response.int((4, "hash_revision")));
+            let compacted = response.int((3, "compact_revision"));
+            let hashed = response.int((4, "hash_revision"));
             ClusterResponse::Hash { revision, hashed, compacted: Some(compacted), hash: hash() }
         }
         _ => ClusterResponse::Done,
@@ -111,7 +113,8 @@ fn check_header(exchange: &Exchange, response: &Fields) -> Result<(), Outcome> {
 }
 
 fn member(member: &Fields) -> Member {
-    let (id, name) = (member.uint((1, "ID")), member.text((2, "name")));
+    let id = member.uint((1, "ID"));
+    let name = member.text((2, "name"));
     Member { id, name, urls: member.texts((3, "peerURLs")), is_learner: member.bool((5, "isLearner")) }
 }
 
@@ -120,8 +123,8 @@ fn alarm(member: u64, name: &str) -> Option<Alarm> {
 }
 
 fn status(status: &Fields) -> Option<ClusterResponse> {
-    let (leader, index) =
-        (Some(status.uint((4, "leader"))).filter(|id| *id != 0), status.uint((7, "raftAppliedIndex")));
+    let leader = Some(status.uint((4, "leader"))).filter(|id| *id != 0);
+    let index = status.uint((7, "raftAppliedIndex"));
     let (no_leader, alarms): (Vec<_>, Vec<_>) = status.texts((8, "errors")).into_iter().partition(|it| it == NO_LEADER);
     let alarm = |text: &String| {
         let (member, name) = text.strip_prefix("memberID:")?.trim_end().split_once(" alarm:")?;
@@ -139,7 +142,8 @@ fn status(status: &Fields) -> Option<ClusterResponse> {
 
 /// As `etcdctl snapshot save`: reads until no bytes remain, and checks the hash at the end.
 async fn snapshot(exchange: &Exchange) -> Result<ClusterResponse, Outcome> {
-    let (mut responses, mut file) = (open(exchange, SNAPSHOT, stream::iter([Message::new()])).await, Vec::new());
+    let mut responses = open(exchange, SNAPSHOT, stream::iter([Message::new()])).await;
+    let mut file = Vec::new();
     while let Some(response) = responses.next().await.map_err(unless_disk_failed)? {
         check_header(exchange, &response)?;
         let blob = response.bytes((3, "blob"));

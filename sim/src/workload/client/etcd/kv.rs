@@ -55,7 +55,8 @@ pub(super) async fn send(exchange: &Exchange, request: &KvRequest) -> Result<KvR
 /// Records the chunks but the last as messages, and returns all of them merged.
 async fn range_stream(exchange: &Exchange, range: &Range, pause_ms: u64) -> Result<KvResponse, Outcome> {
     let mut responses = open(exchange, RANGE_STREAM, stream::iter([range_request(range)])).await;
-    let (mut kvs, mut chunks) = (Vec::new(), 0);
+    let mut kvs = Vec::new();
+    let mut chunks = 0;
     while let Some(chunk) = responses.next().await?.and_then(|it| it.message((1, "range_response"))) {
         let found = range_response(&chunk);
         kvs.extend_from_slice(&found.kvs);

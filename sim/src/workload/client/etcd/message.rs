@@ -82,7 +82,9 @@ impl Message {
 
     pub(super) fn to_protobuf(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        self.0.iter().for_each(|((number, _), item)| item.write(u64::from(*number), &mut out));
+        for ((number, _), item) in self.0.iter() {
+            item.write(u64::from(*number), &mut out);
+        }
         out
     }
 
@@ -105,7 +107,11 @@ impl Item {
             Self::Bytes(bytes) => write(LENGTH_DELIMITED, bytes.len() as u64, bytes),
             Self::Text(text) => write(LENGTH_DELIMITED, text.len() as u64, text.as_bytes()),
             Self::Message(message) => Self::Bytes(message.to_protobuf().into()).write(number, out),
-            Self::Repeated(items) => items.iter().for_each(|item| item.write(number, out)),
+            Self::Repeated(items) => {
+                for item in items.iter() {
+                    item.write(number, out);
+                }
+            }
         }
     }
 

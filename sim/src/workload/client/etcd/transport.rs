@@ -32,9 +32,10 @@ pub(super) async fn open<'a>(
     requests: impl Stream<Item = Message> + Send + 'static,
 ) -> Responses<'a> {
     let is_grpc = exchange.protocol == Protocol::Grpc;
-    let mut request = match is_grpc {
-        true => Request::post(format!("/{grpc}")).header("content-type", "application/grpc").header("te", "trailers"),
-        false => Request::post(format!("/v3/{gateway}")),
+    let mut request = if is_grpc {
+        Request::post(format!("/{grpc}")).header("content-type", "application/grpc").header("te", "trailers")
+    } else {
+        Request::post(format!("/v3/{gateway}"))
     };
     if matches!(&exchange.request, model::api::Request::Watch(watch) if watch.requires_leader()) {
         request = request.header(if is_grpc { "hasleader" } else { "grpc-metadata-hasleader" }, "true");
@@ -99,7 +100,8 @@ impl Responses<'_> {
         self.buffer.advance(len);
         if let Some(error) = value.get("error") {
             let error = if error.is_object() { error } else { &value };
-            let (code, text) = (error["code"].as_u64().unwrap_or(0), error["message"].as_str().unwrap_or_default());
+            let code = error["code"].as_u64().unwrap_or(0);
+            let text = error["message"].as_str().unwrap_or_default();
             return Err(outcome_of(self.exchange, code, text));
         }
         Ok(Some(Fields::Json(value.get_mut("result").map(Value::take).unwrap_or(value))))

@@ -54,7 +54,8 @@ pub(super) async fn send(exchange: &Exchange, request: &WatchRequest) -> Result<
 /// Records each request when the server takes it.
 fn requests(exchange: &Exchange, watch: &EtcdWatch) -> impl Stream<Item = Message> + Send + use<> {
     let progress = watch.progress_interval_ms.map(|ms| (ms, StreamRequest::Progress)).into_iter().cycle();
-    let (exchange, requests) = (exchange.clone(), stream::iter(watch.requests.clone().into_iter().chain(progress)));
+    let exchange = exchange.clone();
+    let requests = stream::iter(watch.requests.clone().into_iter().chain(progress));
     let timed = requests.then(|(pause_ms, request)| async move {
         if pause_ms > 0 {
             SimRuntime::sleep(Duration::from_millis(pause_ms)).await;
@@ -94,8 +95,10 @@ fn encode(request: &StreamRequest) -> Message {
 
 fn decode(exchange: &Exchange, fields: &Fields) -> Result<WatchResponse, Outcome> {
     let unexpected = || Outcome::Unexpected(format!("{fields:?}"));
-    let (id, revision) = (fields.int((2, "watch_id")), fields.revision());
-    let (compact_revision, is_fragment) = (fields.int((5, "compact_revision")), fields.bool((7, "fragment")));
+    let id = fields.int((2, "watch_id"));
+    let revision = fields.revision();
+    let compact_revision = fields.int((5, "compact_revision"));
+    let is_fragment = fields.bool((7, "fragment"));
     let reason = fields.text((6, "cancel_reason"));
     let why = (!reason.is_empty()).then(|| rejection(exchange, &reason)).transpose()?;
     let events: Vec<_> =
@@ -115,9 +118,11 @@ fn decode(exchange: &Exchange, fields: &Fields) -> Result<WatchResponse, Outcome
 /// `None` if the event has no key, or is a delete with more than the key and the revision.
 fn event(fields: &Fields) -> Option<Event> {
     let [kv, prev_kv] = [(2, "kv"), (3, "prev_kv")].map(|field| fields.message(field).map(|kv| key_value(&kv)));
-    let (kv, is_put) = (kv?, fields.enumeration((1, "type"), &["PUT", "DELETE"]) == 0);
+    let kv = kv?;
+    let is_put = fields.enumeration((1, "type"), &["PUT", "DELETE"]) == 0;
     let is_bare = kv.value.is_empty() && [kv.create_revision, kv.version, kv.lease] == [0; 3];
-    let (key, revision) = (kv.key.clone(), kv.mod_revision);
+    let key = kv.key.clone();
+    let revision = kv.mod_revision;
     (is_put || is_bare).then(|| Event { key, revision, kv: is_put.then_some(kv), prev_kv })
 }
 

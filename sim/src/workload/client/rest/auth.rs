@@ -95,7 +95,8 @@ fn permission_path(role: &str, range: &KeyRange) -> String {
 
 /// `None` if the body lacks a field.
 fn decode(request: &AuthRequest, body: &Value) -> Option<AuthResponse> {
-    let (mut response, one) = (AuthResponse::default(), std::slice::from_ref(body));
+    let mut response = AuthResponse::default();
+    let one = std::slice::from_ref(body);
     let (items, are_users) = match request {
         AuthRequest::Status | AuthRequest::Change(_) => {
             response.status = Some((body["enabled"].as_bool()?, body["revision"].as_u64()?));

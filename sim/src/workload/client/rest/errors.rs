@@ -50,8 +50,8 @@ const REJECTIONS: &[(u64, &str, &str, Rejection)] = &[
 
 pub(super) fn outcome_of(exchange: &Exchange, problem: &Value) -> Outcome {
     let text = |name: &str| problem[name].as_str().unwrap_or_default();
-    let (status, kind) =
-        (problem["status"].as_u64().unwrap_or(0), text("type").trim_start_matches("urn:quorate:problem:"));
+    let status = problem["status"].as_u64().unwrap_or(0);
+    let kind = text("type").trim_start_matches("urn:quorate:problem:");
     let known = REJECTIONS.iter().find(|it| (it.0, it.1) == (status, kind) && text("detail").contains(it.2));
     match (known, status, text("outcome")) {
         (Some((.., rejection)), _, "" | "not-applied") => Outcome::Rejected(*rejection),

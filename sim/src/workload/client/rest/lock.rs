@@ -27,7 +27,8 @@ pub(super) async fn send(exchange: &Exchange, request: &LockRequest) -> Result<L
             let json = call(exchange, url(name).request("GET"), None).await?;
             let holder = Some(&json["holder"]).filter(|holder| !holder.is_null());
             let holder = holder.map(|it| (entry(&json["name"], it), it["holder"].as_str().expect("a text").into()));
-            let (revision, waiting) = (number(&json["revision"]), number(&json["waiting"]) as usize);
+            let revision = number(&json["revision"]);
+            let waiting = number(&json["waiting"]) as usize;
             Ok(LockResponse::Status { revision, holder, waiting })
         }
         LockRequest::Release { name, token } => {
@@ -56,7 +57,8 @@ async fn acquire(exchange: &Exchange, request: &Acquire) -> Result<LockResponse,
     ];
     let body: Value = fields.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
     let body = if body == json!({}) { String::new() } else { body.to_string() };
-    let (request, started) = (url(name).request("POST").header("content-type", "application/json"), SimInstant::now());
+    let request = url(name).request("POST").header("content-type", "application/json");
+    let started = SimInstant::now();
     let reply = fetch(exchange, request, body.into()).await?;
     let json = reply.json()?;
     if reply.status.is_success() {
@@ -77,7 +79,8 @@ fn url(name: &ByteString) -> Url {
 }
 
 fn entry(name: &Value, json: &Value) -> LeaderKey {
-    let (rev, lease) = (number(&json["token"]), lease_id(&json["lease"]));
+    let rev = number(&json["token"]);
+    let lease = lease_id(&json["lease"]);
     LeaderKey { name: decoded(name), key: decoded(&json["key"]), rev, lease }
 }
 

@@ -44,7 +44,8 @@ fn limits(json: &Value) -> Option<SettingsResponse> {
 
 fn history(json: &Value) -> Option<SettingsResponse> {
     let [seconds, bytes] = RETENTION.map(|name| json[name].as_u64());
-    let (revision, begins) = (json["revision"].as_i64()?, json.get("begins")?.as_i64());
+    let revision = json["revision"].as_i64()?;
+    let begins = json.get("begins")?.as_i64();
     Some(SettingsResponse::History {
         retention: Retention { keep_seconds: seconds?, keep_bytes: bytes? },
         revision,

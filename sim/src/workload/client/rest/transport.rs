@@ -91,7 +91,8 @@ pub(super) async fn call(exchange: &Exchange, request: Builder, body: Option<Val
 pub(crate) async fn probe(server: &Server) -> Option<Health> {
     let check = async |path| {
         let response = server.router.clone().oneshot(Request::get(path).body(Body::empty()).ok()?).await.ok()?;
-        let (is_ok, why) = (response.status() == StatusCode::OK, response.into_body().collect().await.ok()?.to_bytes());
+        let is_ok = response.status() == StatusCode::OK;
+        let why = response.into_body().collect().await.ok()?.to_bytes();
         Some(if is_ok { Ok(()) } else { Err(String::from_utf8_lossy(&why).into_owned()) })
     };
     Some(Health::new(check("/livez").await?, check("/readyz?exclude=data_corruption").await?))

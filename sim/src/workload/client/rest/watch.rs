@@ -30,7 +30,8 @@ pub(super) async fn send(exchange: &Exchange, request: &WatchRequest) -> Result<
     if head.headers.get("content-type").is_none_or(|it| it != content_type) {
         return Err(Outcome::Unexpected(format!("{:?}", head.headers)));
     }
-    let (mut buffer, mut current) = (BytesMut::new(), 0);
+    let mut buffer = BytesMut::new();
+    let mut current = 0;
     loop {
         let frame = body.frame().await.ok_or_else(|| Outcome::Unexpected("the stream has ended".to_owned()))?;
         buffer.extend_from_slice(&frame.map_err(|_| Outcome::Unknown)?.into_data().unwrap_or_default());
@@ -46,7 +47,9 @@ pub(super) async fn send(exchange: &Exchange, request: &WatchRequest) -> Result<
                 _ => false,
             };
             exchange.receive(Response::Watch(response));
-            id.into_iter().for_each(|id| exchange.receive(Response::Watch(WatchResponse::Position(id))));
+            if let Some(id) = id {
+                exchange.receive(Response::Watch(WatchResponse::Position(id)));
+            }
             if is_done {
                 return Ok(WatchResponse::Done);
             }
@@ -114,7 +117,8 @@ fn decode(watch: &RestWatch, json: &Value) -> Option<WatchResponse> {
         kind @ ("put" | "delete") => {
             let kv = key_value(json)?;
             let prev_kv = if json["prev"].is_null() { None } else { Some(key_value(&json["prev"])?) };
-            let (key, revision) = (kv.key.clone(), kv.mod_revision);
+            let key = kv.key.clone();
+            let revision = kv.mod_revision;
             (revision, vec![Event { key, revision, kv: (kind == "put").then_some(kv), prev_kv }])
         }
         _ => return None,

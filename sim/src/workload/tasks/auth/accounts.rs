@@ -74,8 +74,10 @@ pub(super) fn set_up() -> Vec<Vec<Change>> {
 
 /// A change, and those that undo it. A user is never missing for long: a node rejects its password with a slow hash.
 pub(super) fn draw_changes(draw: &mut Draw<'_>) -> Vec<Change> {
-    let (account, other) = (draw.one_of(&WORKERS), draw.one_of(&[WORKERS[0].role, WORKERS[1].role, ROOT]));
-    let (range, role) = (draw.one_of(&account.ranges()), account.role);
+    let account = draw.one_of(&WORKERS);
+    let other = draw.one_of(&[WORKERS[0].role, WORKERS[1].role, ROOT]);
+    let range = draw.one_of(&account.ranges());
+    let role = account.role;
     let access = draw.one_of(&[Access::Read, Access::Write, Access::ReadWrite]);
     let restore = account.grant(range.clone(), Access::ReadWrite);
     let (first, undo) = match draw.rng.below(100) {
@@ -98,7 +100,8 @@ pub(super) fn draw_changes(draw: &mut Draw<'_>) -> Vec<Change> {
 }
 
 fn draw_rare_changes(draw: &mut Draw<'_>) -> Vec<Change> {
-    let (root, spare) = (|| ROOT.to_owned(), || "spare".to_owned());
+    let root = || ROOT.to_owned();
+    let spare = || "spare".to_owned();
     match draw.rng.below(20) {
         0 => vec![Change::AddUser(spare(), NewPassword::Plain(PLAIN))],
         1..5 => vec![Change::AddUser(spare(), NewPassword::None)],
@@ -118,7 +121,8 @@ fn draw_rare_changes(draw: &mut Draw<'_>) -> Vec<Change> {
 
 pub(super) fn draw_invalid_change(draw: &mut Draw<'_>) -> Change {
     let bad_name = draw.one_of(&[String::new(), "a\nb".to_owned(), "n".repeat(256)]);
-    let (bad_hash, missing) = (NewPassword::BadHash(draw.one_of(&BAD_HASHES)), || "missing".to_owned());
+    let bad_hash = NewPassword::BadHash(draw.one_of(&BAD_HASHES));
+    let missing = || "missing".to_owned();
     // REST rejects the empty key as a malformed query.
     let key = if draw.is_rest() || draw.chance(500) { "b".into() } else { ByteString::default() };
     draw.one_of(&[
@@ -138,7 +142,8 @@ pub(super) fn draw_invalid_change(draw: &mut Draw<'_>) -> Change {
 
 /// A request that any user may try.
 pub(super) fn draw_request(draw: &mut Draw<'_>) -> AuthRequest {
-    let (account, with_root) = (draw.one_of(&[WORKERS[0], WORKERS[1], GUEST]), draw.is_rest());
+    let account = draw.one_of(&[WORKERS[0], WORKERS[1], GUEST]);
+    let with_root = draw.is_rest();
     match draw.rng.below(20) {
         0..2 => AuthRequest::Status,
         2..5 if draw.is_rest() => AuthRequest::Me,

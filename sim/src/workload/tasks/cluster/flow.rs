@@ -43,7 +43,8 @@ impl Flow {
             Outcome::Ok(Response::Cluster(response)) => Some(response),
             _ => None,
         };
-        let (server, is_etcd) = (&session.server, session.protocol != Protocol::Rest);
+        let server = &session.server;
+        let is_etcd = session.protocol != Protocol::Rest;
         match self {
             Self::Disruptive(_) if server.setup.plan.maintenance().is_some() => {}
             Self::Disruptive(request) => drop(send(request.clone()).await),

@@ -84,7 +84,8 @@ fn next_page(request: KvRequest, response: KvResponse) -> Option<KvRequest> {
             KvRequest::Range(Range { range: KeyRange { key, ..range.range }, revision, ..range })
         }
         (KvRequest::List(list), KvResponse::Page(page)) => {
-            let (after, revision) = (page.last().cloned(), list.revision.map(|_| page.revision));
+            let after = page.last().cloned();
+            let revision = list.revision.map(|_| page.revision);
             KvRequest::List(List { after, revision, cursor: Some(page.next?), ..list })
         }
         (KvRequest::History(history), KvResponse::History { next, .. }) => {

@@ -30,13 +30,19 @@ impl Memory {
             (KvRequest::Compact { revision, .. }, _) => self.compacted = *revision,
             (KvRequest::Txn(txn), KvResponse::Txn { revision, succeeded, responses }) => {
                 let ops = if *succeeded { &txn.success } else { &txn.failure };
-                ops.iter().zip(responses).for_each(|(op, response)| self.remember_op(op, response));
+                for (op, response) in ops.iter().zip(responses) {
+                    self.remember_op(op, response);
+                }
                 if txn.compare.first().is_some_and(|it| *it.range.key == *COMPACTION_KEY.as_bytes()) {
                     let version = self.keys.get(&COMPACTION_KEY.into()).map_or(0, |kv| kv.version);
                     self.compaction_claim = CompactionClaim { version, revision: *revision };
                 }
             }
-            _ => request.as_txn().success.last().into_iter().for_each(|op| self.remember_op(op, response)),
+            _ => {
+                if let Some(op) = request.as_txn().success.last() {
+                    self.remember_op(op, response);
+                }
+            }
         }
     }
 
@@ -52,7 +58,9 @@ impl Memory {
             (TxnOp::Put(put), KvResponse::Put { revision, .. } | KvResponse::Set { revision, .. }) => {
                 let created = || KeyValue { create_revision: *revision, ..KeyValue::default() };
                 let kv = self.keys.entry(put.key.clone()).or_insert_with(created);
-                (kv.value, kv.mod_revision, kv.version) = (put.value.clone(), *revision, kv.version + 1);
+                kv.value = put.value.clone();
+                kv.mod_revision = *revision;
+                kv.version += 1;
             }
             _ => {}
         }

@@ -22,7 +22,8 @@ impl From<KvRequest> for Task {
 }
 
 pub(super) fn draw_history(draw: &mut Draw<'_>) -> Option<Task> {
-    let (memory, revision) = (&draw.memory.kv, draw.past_revision());
+    let memory = &draw.memory.kv;
+    let revision = draw.past_revision();
     let compact = |revision, physical| KvRequest::Compact { revision, physical }.into();
     let pages = |request| Task::Kv(Flow::Pages(request));
     Some(match (draw.rng.below(20), draw.is_rest()) {
@@ -34,7 +35,8 @@ pub(super) fn draw_history(draw: &mut Draw<'_>) -> Option<Task> {
         (4..11, true) => {
             let latest = memory.keys.iter().max_by_key(|(_, kv)| kv.mod_revision).filter(|_| draw.chance(600));
             let key = latest.map_or_else(|| draw.key(), |(key, _)| key.clone());
-            let (limit, stale) = (draw.page_size(), draw.is_stale());
+            let limit = draw.page_size();
+            let stale = draw.is_stale();
             pages(KvRequest::History(History { key, limit, before: draw.chance(300).then_some(revision), stale }))
         }
         (11..15, true) => KvRequest::Get(Get { revision: Some(revision), ..draw.get() }).into(),

@@ -40,7 +40,8 @@ fn rest_write(draw: &mut Draw<'_>) -> KvRequest {
     if !draw.chance(draw.workload.delete_per_mille) {
         return KvRequest::Set(draw.set());
     }
-    let (key, delete) = (draw.key(), draw.delete());
+    let key = draw.key();
+    let delete = draw.delete();
     if !delete.range.is_single_key() && draw.allows_history() {
         return KvRequest::Delete(delete);
     }
@@ -49,10 +50,12 @@ fn rest_write(draw: &mut Draw<'_>) -> KvRequest {
 }
 
 fn etcd_write(draw: &mut Draw<'_>) -> Task {
-    let write = match () {
-        () if draw.chance(draw.workload.conditional_per_mille) => KvRequest::Txn(txn::as_kubernetes(draw)),
-        () if draw.chance(draw.workload.delete_per_mille) => KvRequest::Delete(draw.delete()),
-        () => KvRequest::Put(draw.put()),
+    let write = if draw.chance(draw.workload.conditional_per_mille) {
+        KvRequest::Txn(txn::as_kubernetes(draw))
+    } else if draw.chance(draw.workload.delete_per_mille) {
+        KvRequest::Delete(draw.delete())
+    } else {
+        KvRequest::Put(draw.put())
     };
     if !draw.is_stale() {
         return write.into();

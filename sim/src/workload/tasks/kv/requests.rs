@@ -77,7 +77,8 @@ impl Draw<'_> {
     }
 
     pub(super) fn set(&mut self) -> Set {
-        let (key, (value, format)) = (self.key(), self.any_value());
+        let key = self.key();
+        let (value, format) = self.any_value();
         let condition = self.chance(self.workload.conditional_per_mille).then(|| self.condition(&key));
         let (lease, ttl_s) = match self.rng.below(8) {
             0 if self.has(Feature::Leases) => (0, self.one_of(&[1, 2, 3, 60])),
@@ -104,7 +105,8 @@ impl Draw<'_> {
 
     /// A range as Kubernetes reads it, or one with any options.
     pub(super) fn any_range(&mut self) -> Range {
-        let (range, serializable) = (self.range(), self.is_stale());
+        let range = self.range();
+        let serializable = self.is_stale();
         let limit = if range.is_single_key() { 0 } else { self.page_size().unwrap_or(PAGE_ITEMS) as i64 };
         if self.is_rest() || self.chance(550) {
             return Range { limit, serializable: serializable && !self.is_rest(), ..Range::of(range) };
@@ -115,7 +117,8 @@ impl Draw<'_> {
             _ => 0,
         };
         let [min_mod_revision, max_mod_revision, min_create_revision, max_create_revision] = [(); 4].map(|()| filter());
-        let (from_key, is_sorted) = (KeyRange { key: self.key(), end: "\0".into() }, self.chance(600));
+        let from_key = KeyRange { key: self.key(), end: "\0".into() };
+        let is_sorted = self.chance(600);
         Range {
             range: self.one_of(&[range.clone(), range, from_key, KeyRange::all()]),
             limit: self.one_of(&[-1, 0, 0, 1, 1, 2, 3]),

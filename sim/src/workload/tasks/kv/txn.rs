@@ -20,11 +20,13 @@ pub(crate) fn draw_txn(draw: &mut Draw<'_>) -> Option<Task> {
 
 /// Creates a key that the client does not know. Otherwise updates or deletes it, or reads it if it has changed.
 pub(super) fn as_kubernetes(draw: &mut Draw<'_>) -> Txn {
-    let (key, lease) = (draw.key(), if draw.chance(250) { draw.lease() } else { 0 });
+    let key = draw.key();
+    let lease = if draw.chance(250) { draw.lease() } else { 0 };
     let seen = draw.seen(&key).mod_revision;
-    let op = match seen > 0 && draw.chance(draw.workload.delete_per_mille) {
-        true => TxnOp::Delete(Delete { range: KeyRange::key(key.clone()), prev_kv: false }),
-        false => TxnOp::Put(Put { key: key.clone(), value: draw.value(), lease, ..Put::default() }),
+    let op = if seen > 0 && draw.chance(draw.workload.delete_per_mille) {
+        TxnOp::Delete(Delete { range: KeyRange::key(key.clone()), prev_kv: false })
+    } else {
+        TxnOp::Put(Put { key: key.clone(), value: draw.value(), lease, ..Put::default() })
     };
     let mut txn = compare_or_get(key, Operand::ModRevision(seen), op);
     txn.failure.retain(|_| seen > 0);
@@ -33,7 +35,8 @@ pub(super) fn as_kubernetes(draw: &mut Draw<'_>) -> Txn {
 
 /// It is serializable only if all of its ranges are.
 fn only_reads(draw: &mut Draw<'_>) -> Txn {
-    let (compare, is_stale) = (compares(draw), !draw.is_rest() && draw.is_stale());
+    let compare = compares(draw);
+    let is_stale = !draw.is_rest() && draw.is_stale();
     let [success, failure] = [(); 2].map(|()| {
         let count = draw.rng.below(3);
         (0..count).map(|_| TxnOp::Range(Range { serializable: is_stale && draw.chance(850), ..range(draw) })).collect()

@@ -109,9 +109,12 @@ impl DiskState {
         if self.cut.is_some() {
             return;
         }
-        let fits = |point: &CrashPoint| match point.is_after() {
-            true => point.matches(Some(operation), None),
-            false => point.matches(previous, Some(operation)),
+        let fits = |point: &CrashPoint| {
+            if point.is_after() {
+                point.matches(Some(operation), None)
+            } else {
+                point.matches(previous, Some(operation))
+            }
         };
         if let Some(TrapKind::Cut(point)) = self.trigger(|kind| matches!(kind, TrapKind::Cut(point) if fits(point))) {
             let at = if point.is_after() { due } else { start };
@@ -163,8 +166,8 @@ impl DiskState {
     }
 
     fn record_corruption(&mut self, inode: &Inode, what: &'static str, offset: u64, len: u64) {
-        let (path, class) = (PathBuf::from(&inode.label), inode.class);
-        self.corruptions.push(CorruptBytes { path, class, file: inode.id, what, offset, len });
+        let path = PathBuf::from(&inode.label);
+        self.corruptions.push(CorruptBytes { path, class: inode.class, file: inode.id, what, offset, len });
     }
 
     /// Performs a sync that reports success.
@@ -255,7 +258,8 @@ impl DiskState {
 
     /// An arbitrary part of what was not synced reaches the medium; the cache is lost.
     fn lose_unsynced(&mut self, now: u64) {
-        let (mut lost, mut entries) = (0, 0);
+        let mut lost = 0;
+        let mut entries = 0;
         for inode in self.inodes() {
             let before = (self.counters.sectors_lost, self.counters.sectors_kept);
             let mut content = inode.content();
@@ -311,11 +315,13 @@ impl DiskState {
     /// Replaces the disk with a fault-free one that has this content.
     pub(in super::super) fn exchange(&mut self, now: u64, snapshot: &Snapshot) {
         self.wipe(now);
-        (self.read_only, self.cut) = (false, None);
+        self.read_only = false;
+        self.cut = None;
         for (dir, files) in &snapshot.0 {
             let mut entries = SimDir::default();
             for SnapshotFile { name, label, class, content } in files {
-                let (id, content) = (self.number(), Mutex::new(content.durable()));
+                let id = self.number();
+                let content = Mutex::new(content.durable());
                 let inode = Arc::new(Inode { id, label: label.clone(), class: *class, content });
                 entries.cache.insert(name.clone(), inode);
             }
@@ -335,7 +341,8 @@ impl DiskState {
             let from = now.max(self.stalled_until);
             let sooner = |at: u64| at.min(from) + at.saturating_sub(from) * after / before;
             for op in self.pending.values_mut() {
-                (op.start, op.due) = (sooner(op.start), sooner(op.due));
+                op.start = sooner(op.start);
+                op.due = sooner(op.due);
             }
             if let Some(cut) = &mut self.cut {
                 cut.at = sooner(cut.at);

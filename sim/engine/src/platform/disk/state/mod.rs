@@ -316,7 +316,8 @@ impl DiskState {
         let active = self.active.as_mut().expect("checked before the operation was executed");
         let start = active.cursor;
         active.cursor += duration;
-        let (due, operation) = (active.cursor, action.operation());
+        let due = active.cursor;
+        let operation = action.operation();
         let previous = active.previous.replace(operation);
         self.pending.insert(number, PendingOp { step: active.step, start, due, operation, previous, action });
         self.trigger_cut(start, due, previous, operation);
@@ -453,8 +454,10 @@ impl DiskState {
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         self.check_in_step("rename", &from.to_string_lossy());
         self.check_writable()?;
-        let (inode, replaced) = (self.find(from)?, self.find(to).ok());
-        let ((dir, from), (to_dir, to)) = (split(from)?, split(to)?);
+        let inode = self.find(from)?;
+        let replaced = self.find(to).ok();
+        let (dir, from) = split(from)?;
+        let (to_dir, to) = split(to)?;
         if dir != to_dir {
             return Err(io::ErrorKind::CrossesDevices.into());
         }

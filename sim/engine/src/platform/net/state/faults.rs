@@ -114,7 +114,8 @@ impl NetState {
             let to = connection.sides[1 - side].node;
             let pipe = &mut connection.pipes[side];
             pipe.held = false;
-            let (bytes, link) = (pipe.in_flight as u64, self.links.get(from, to));
+            let bytes = pipe.in_flight as u64;
+            let link = self.links.get(from, to);
             pipe.release(now, link);
             if let Some((due, StreamEnd::Reset)) = pipe.end.filter(|(due, _)| *due != HELD) {
                 connection.sides[1 - side].reset_at = Some(due);
@@ -142,7 +143,8 @@ impl NetState {
             return;
         }
         let was_open = link.is_open();
-        (link.blocked, link.clogged) = (blocked, clogged);
+        link.blocked = blocked;
+        link.clogged = clogged;
         for connection in self.connections.values_mut() {
             for side in 0..2 {
                 if (connection.sides[side].node, connection.sides[1 - side].node) != (from, to) {

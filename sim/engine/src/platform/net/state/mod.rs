@@ -80,7 +80,9 @@ impl Links {
     }
 
     pub(super) fn fork_random(&mut self, number: u64) {
-        self.map.values_mut().for_each(|link| link.rng.fork(number));
+        for link in self.map.values_mut() {
+            link.rng.fork(number);
+        }
         // For links that are not used yet.
         self.seed ^= number << 32;
     }
@@ -337,7 +339,8 @@ impl NetState {
         let Some(connection) = self.connections.get_mut(&id).filter(|connection| connection.sides[side].reading) else {
             return Poll::Ready(Err(reset_error()));
         };
-        let (from, to) = (connection.sides[1 - side].node, connection.sides[side].node);
+        let from = connection.sides[1 - side].node;
+        let to = connection.sides[side].node;
         let pipe = &mut connection.pipes[1 - side];
         let next = match (pipe.packets.front(), pipe.end) {
             (Some((due, _)), _) if *due <= now => None,
@@ -398,7 +401,8 @@ impl NetState {
         if connection.sides[side].reset_at.is_some_and(|at| at <= now) {
             return Poll::Ready(Err(reset_error()));
         }
-        let (from, to) = (connection.sides[side].node, connection.sides[1 - side].node);
+        let from = connection.sides[side].node;
+        let to = connection.sides[1 - side].node;
         let link = self.links.get(from, to);
         let pipe = &mut connection.pipes[side];
         if pipe.in_flight >= link.profile.window_bytes {
@@ -409,9 +413,16 @@ impl NetState {
             return Poll::Pending;
         }
         if self.trace.is_recording() {
-            let (sent, numbers) = (data.concat(), [id, side as u64]);
+            let sent = data.concat();
             let subject = &pipe.label;
-            self.trace.detail(Event { at: now, node: from, kind: "net send", subject, numbers, payload: &sent });
+            self.trace.detail(Event {
+                at: now,
+                node: from,
+                kind: "net send",
+                subject,
+                numbers: [id, side as u64],
+                payload: &sent,
+            });
         }
         let was_empty = pipe.packets.is_empty();
         let mut due = pipe.last_due.max(now + link.delay());
@@ -439,7 +450,8 @@ impl NetState {
     fn reset_if_peer_gone(&mut self, now: u64, id: u64) {
         for side in 0..2 {
             let Some(connection) = self.connections.get(&id) else { return };
-            let (from, to) = (connection.sides[side].node, connection.sides[1 - side].node);
+            let from = connection.sides[side].node;
+            let to = connection.sides[1 - side].node;
             let sent = connection.pipes[side].in_flight > 0 && connection.sides[side].reset_at.is_none();
             let held = connection.pipes.iter().any(|pipe| pipe.held);
             if !sent || held || !connection.is_gone(1 - side) || !self.is_open(from, to) || !self.is_open(to, from) {
@@ -495,8 +507,10 @@ impl NetState {
         let Some(connection) = self.connections.get_mut(&id).filter(|connection| !connection.is_gone(side)) else {
             return;
         };
-        (connection.sides[side].reading, connection.sides[side].writing) = (false, false);
-        let (node, peer) = (connection.sides[side].node, connection.sides[1 - side].node);
+        connection.sides[side].reading = false;
+        connection.sides[side].writing = false;
+        let node = connection.sides[side].node;
+        let peer = connection.sides[1 - side].node;
         // Wakes tasks that outlive their process for a moment, so that they end and hold nothing.
         connection.pipes[side].writer.notify();
         connection.pipes[1 - side].reader.notify();

@@ -138,7 +138,8 @@ fn read_revision(reply: &Reply, is_stale: bool) -> Option<i64> {
 }
 
 fn found(get: &Get, reply: &Reply, etag: impl Fn(i64) -> String) -> Option<KvResponse> {
-    let (revision, number) = (read_revision(reply, get.stale)?, |name| reply.header(name)?.parse().ok());
+    let revision = read_revision(reply, get.stale)?;
+    let number = |name| reply.header(name)?.parse().ok();
     let kv = KeyValue {
         key: get.key.clone(),
         value: (&reply.body).into(),
@@ -163,8 +164,10 @@ fn condition_failed(reply: &Reply, problem: &Value, etag: impl Fn(i64) -> String
 }
 
 fn written(reply: &Reply, json: &Value, etag: impl Fn(i64) -> String) -> Option<KvResponse> {
-    let (revision, lease) = (json["revision"].as_i64()?, lease_id(json["lease"].as_str())?);
-    let (create_revision, version) = (json["create_revision"].as_i64()?, json["version"].as_i64()?);
+    let revision = json["revision"].as_i64()?;
+    let lease = lease_id(json["lease"].as_str())?;
+    let create_revision = json["create_revision"].as_i64()?;
+    let version = json["version"].as_i64()?;
     (reply.header("etag")? == etag(revision)).then_some(KvResponse::Set { revision, create_revision, version, lease })
 }
 

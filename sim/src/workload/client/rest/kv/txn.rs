@@ -35,9 +35,12 @@ fn compare(Compare { range, result, operand }: &Compare) -> Option<Value> {
 }
 
 fn op(op: &TxnOp) -> Option<Value> {
-    let keys = |range: &KeyRange| match range.is_single_key() {
-        true => Some(json!({"key": encoded(&range.key)})),
-        false => Some(json!({"prefix": encoded(&range.as_prefix()?)})),
+    let keys = |range: &KeyRange| {
+        if range.is_single_key() {
+            Some(json!({"key": encoded(&range.key)}))
+        } else {
+            Some(json!({"prefix": encoded(&range.as_prefix()?)}))
+        }
     };
     match op {
         TxnOp::Range(get) if *get == Range { limit: get.limit.clamp(0, 1000), ..Range::of(get.range.clone()) } => {
@@ -69,7 +72,8 @@ pub(super) fn response(json: &Value) -> Option<KvResponse> {
         let count = result["count"].as_i64();
         Some(match name.as_str() {
             "get" => {
-                let (kvs, more) = (list_of(&result["items"], key_value)?, result["more"].as_bool()?);
+                let kvs = list_of(&result["items"], key_value)?;
+                let more = result["more"].as_bool()?;
                 KvResponse::Range(RangeResult { revision, kvs, more, count: count? })
             }
             "put" => KvResponse::Put { revision, prev_kv: None },
