@@ -16,7 +16,7 @@ use quorate_check::history::Violation;
 pub(super) use self::credentials::identities;
 use self::credentials::{Expiry, expiry, local_window};
 use super::Run;
-use crate::api::auth::{AuthRequest, Credential, ROOT};
+use crate::api::auth::{AuthRequest, Change, Credential, ROOT};
 use crate::api::kv::KvRequest;
 use crate::api::lease::LeaseRequest;
 use crate::api::lock::LockRequest;
@@ -80,13 +80,36 @@ pub(super) fn is_denied(call: &Call) -> bool {
     matches!(call.outcome, Outcome::Rejected(Rejection::Unauthenticated | Rejection::PermissionDenied))
 }
 
-/// Whether a rejection needs no linearization point: a node may deny a read by its own state, and no method of etcd's
-/// API works at machine version 0.
+/// Whether a rejection needs no linearization point: a node may deny a read by its own state, an API may require more
+/// than the store does, and no method of etcd's API works at machine version 0.
 pub(super) fn explains(run: &Run<'_>, call: &Call) -> bool {
     let is_unsupported = call.protocol != Protocol::Rest
         && call.outcome == Outcome::Rejected(Rejection::UnsupportedVersion)
         && matches!(call.request, Request::Auth(_));
-    (is_denied(call) && !call.request.is_write()) || (is_unsupported && deciding(run, call)[0].context.version == 0)
+    (is_denied(call) && (!call.request.is_write() || is_denied_by_api(run, call)))
+        || (is_unsupported && deciding(run, call)[0].context.version == 0)
+}
+
+/// Whether the API of a call requires the role root although the store does not: only REST lets users change their own
+/// password.
+fn api_requires_root(call: &Call) -> bool {
+    call.protocol != Protocol::Rest
+        && matches!(call.request, Request::Auth(AuthRequest::Change(Change::SetPassword(..))))
+}
+
+/// Checks what the store and the API require of a call.
+fn authorize(step: &Step, caller: &Caller, call: &Call) -> Result<(), Rejection> {
+    if api_requires_root(call) {
+        step.state.authorize_root(caller)?;
+    }
+    step.state.authorize(&step.context, caller, &call.request)
+}
+
+fn is_denied_by_api(run: &Run<'_>, call: &Call) -> bool {
+    let denies =
+        |step, caller: &Caller| authorize(step, caller, call).is_err_and(|why| call.outcome == Outcome::Rejected(why));
+    api_requires_root(call)
+        && identities(run, call).iter().any(|caller| deciding(run, call).iter().any(|step| denies(step, caller)))
 }
 
 /// As whom the model executes a call: its [`identities`], or with all permissions where they do not matter or
@@ -131,7 +154,7 @@ fn check_served(run: &Run<'_>, call: &Call, coverage: &mut Coverage) -> Result<(
     let callers = identities(run, call);
     let mut errors = Vec::new();
     for (step, caller) in deciding(run, call).iter().flat_map(|step| callers.iter().map(move |it| (step, it))) {
-        match (step.state.authorize(&step.context, caller, &call.request), caller) {
+        match (authorize(step, caller, call), caller) {
             (Err(error), _) => errors.push(error),
             (Ok(()), Caller::Token(user, _) | Caller::Password(user, _)) if *user != ROOT => {
                 coverage.count(if matches!(caller, Caller::Token(..)) { BY_TOKEN } else { BY_PASSWORD });
@@ -158,7 +181,8 @@ fn check_denied(run: &Run<'_>, call: &Call, why: Rejection, coverage: &mut Cover
         request => state.execute(context, caller, request).err() == Some(why),
     };
     let is_for_token = why == Rejection::Unauthenticated && matches!(call.credential, Credential::Token(_));
-    if !deciding(run, call).iter().any(|step| callers.iter().any(|caller| denies(step, caller))) {
+    let is_denied_by_store = deciding(run, call).iter().any(|step| callers.iter().any(|caller| denies(step, caller)));
+    if !is_denied_by_store && !is_denied_by_api(run, call) {
         let explanation = format!("no state during the call denies it to {callers:?}");
         return Err(call.violates(if is_for_token { LIVES } else { HAS_A_REASON }, explanation));
     }

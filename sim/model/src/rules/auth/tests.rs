@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::api::auth::{Access, AuthResponse, Change, Login, NewPassword};
+use crate::api::auth::{Access, AuthResponse, Login, NewPassword};
 use crate::api::{KeyRange, Response};
 use crate::testing::{TestRun, get, put};
 
@@ -41,6 +41,29 @@ fn a_request_is_served_exactly_with_its_permissions() {
             Credential::Password(ANN);
         assert_eq!(served.violated(), (!is_permitted).then_some(NEEDS_PERMISSION));
         assert_eq!(denied.violated(), is_permitted.then_some(HAS_A_REASON));
+    }
+}
+
+#[test]
+fn only_rest_lets_users_change_their_own_password() {
+    let set = |password| Request::Auth(AuthRequest::Change(Change::SetPassword(ANN.user.into(), password)));
+    for protocol in [Protocol::Rest, Protocol::Grpc, Protocol::Gateway] {
+        let is_permitted = protocol == Protocol::Rest;
+        let send_as = |user, call: &mut Call| {
+            call.credential = Credential::Password(Login { user, ..ANN });
+            call.protocol = protocol;
+        };
+        let mut served = with_ann();
+        send_as(ANN.user, served.call(set(NewPassword::Hashed("two"))));
+        assert_eq!(served.violated(), (!is_permitted).then_some(NEEDS_PERMISSION), "{protocol:?}");
+
+        for password in [NewPassword::Hashed("two"), NewPassword::BadHash("x")] {
+            for (user, is_permitted) in [(ANN.user, is_permitted), (ROOT, true)] {
+                let mut denied = with_ann();
+                send_as(user, denied.call_with(set(password), Outcome::Rejected(Rejection::PermissionDenied)));
+                assert_eq!(denied.violated(), is_permitted.then_some(HAS_A_REASON), "{protocol:?} {user} {password:?}");
+            }
+        }
     }
 }
 

@@ -61,8 +61,12 @@ impl State {
             Requirement::Nothing => Ok(()),
             Requirement::User => self.unless_root(caller, |_| true),
             Requirement::Permissions => self.unless_root(caller, |grants| grants.allow(request)),
-            Requirement::Root => self.unless_root(caller, |_| false),
+            Requirement::Root => self.authorize_root(caller),
         }
+    }
+
+    pub(crate) fn authorize_root(&self, caller: &Caller) -> Result<(), Rejection> {
+        self.unless_root(caller, |_| false)
     }
 
     /// Checks that the caller may read or watch a range.
