@@ -104,6 +104,18 @@ async fn auth_cannot_be_enabled_until_root_can_log_in() {
 }
 
 #[tokio::test]
+async fn etcds_api_does_not_let_users_change_their_own_password() {
+    let server = Server::with_users().await;
+    let ann = basic("ann", "secret");
+    for request in [r#"{"name": "ann", "password": "new"}"#, r#"{"name": "ann", "hashedPassword": "eA=="}"#] {
+        let mut body = server.stream(&ann, "POST", "/v3/auth/user/changepw", request.into()).await;
+        let response = next(&mut body).await.expect("a response");
+        assert!(response.contains("permission denied"), "{response}");
+    }
+    server.send_as(&ann, "PUT", "/kv/k", "1").await.ok();
+}
+
+#[tokio::test]
 async fn token_is_invalidated_only_by_changes_to_its_own_user() {
     let server = Server::with_users().await;
     let root = server.bearer("root", "secret").await;

@@ -46,7 +46,7 @@ fn add_users(routes: GrpcRoutes) -> GrpcRoutes {
         })
         .unary("UserChangePassword", &["auth/user/changepw"], ADMIN, |store, request| async move {
             let UserChangePasswordRequest { name, password, hashed } = request;
-            store.set_password(name, new_password(password, &hashed)).await.map(header_only)
+            store.reset_password(name, new_password(password, &hashed)).await.map(header_only)
         })
         .unary("UserGet", &["auth/user/get"], Authz::Permission, |store, Name { name }| async move {
             store.user(&name).await.map(|(header, user)| RoleNames { header: Some(header), roles: user.roles })

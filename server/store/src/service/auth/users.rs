@@ -122,6 +122,12 @@ impl Store {
         self.edit_auth(AuthCommand::SetPassword(self.secrets(name, password).await?)).await
     }
 
+    /// As [`Self::set_password`], but even the caller's own password requires the role root.
+    pub(crate) async fn reset_password(&self, name: String, password: NewPassword) -> Result<ResponseHeader> {
+        self.check_early("user passwd", &name, Permissions::root).await?;
+        self.edit_auth(AuthCommand::SetPassword(self.secrets(name, password).await?)).await
+    }
+
     /// Checks before hashing, so that an unauthorized caller cannot make the node hash.
     async fn check_early(
         &self,
