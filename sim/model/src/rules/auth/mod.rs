@@ -8,9 +8,6 @@ mod credentials;
 #[cfg(test)]
 mod tests;
 
-use quorate_check::auth::denied::HAS_A_REASON;
-use quorate_check::auth::served::NEEDS_PERMISSION;
-use quorate_check::auth::tokens::{ENDS, LIVES};
 use quorate_check::history::Violation;
 
 pub(super) use self::credentials::identities;
@@ -26,6 +23,10 @@ use crate::coverage::{Coverage, Goal};
 use crate::state::auth::{Caller, Requirement};
 use crate::timeline::Step;
 
+const NEEDS_PERMISSION: &str = "every served request is authorized";
+const HAS_A_REASON: &str = "no authorized request is denied";
+const ENDS: &str = "a revoked or expired token is rejected";
+const LIVES: &str = "a valid token is accepted";
 const THROTTLED: &str = "a login waits after three wrong passwords";
 
 const CHANGES: Goal = ("changes of rights", 5_000);

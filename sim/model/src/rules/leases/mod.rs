@@ -7,7 +7,6 @@ mod tests;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_check::etcd::leases::{NEVER_EARLY, NOT_LATE};
 use quorate_check::history::Violation;
 use quorate_check::log_order::FOLLOWS;
 
@@ -21,6 +20,8 @@ use crate::log::{Command, Entry};
 use crate::state::State;
 use crate::timeline::Step;
 
+const NEVER_EARLY: &str = "a lease does not expire before its TTL";
+const NOT_LATE: &str = "a lease expires soon after its TTL";
 const RESPONDS_IN_ORDER: &str = "a stream responds to each renewal once and in order";
 const REMAINING_TIME: &str = "the remaining time of a lease is not understated";
 

@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use quorate_check::auth::watches::{ENDS_ON_REVOKE, EVENT_IS_AUTHORIZED};
-use quorate_check::etcd::watches::{DELIVERS_CHANGES, PROGRESS_IS_TRUE, WHOLE_REVISIONS};
-
 use super::context::{Checked, WatchContext, require};
-use super::watcher::{Watcher, check_gap};
+use super::watcher::{
+    DELIVERS_CHANGES, ENDS_ON_REVOKE, EVENT_IS_AUTHORIZED, PROGRESS_IS_TRUE, WHOLE_REVISIONS, Watcher, check_gap,
+};
 use crate::api::auth::Credential;
 use crate::api::kv::Event;
 use crate::api::watch::{Create, RestWatch, StreamRequest, Until, WatchResponse, WatchStream};

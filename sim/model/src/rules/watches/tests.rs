@@ -1,9 +1,8 @@
-use quorate_check::auth::watches::{ENDS_ON_REVOKE, EVENT_IS_AUTHORIZED};
-use quorate_check::etcd::watches::{
-    COMPACTED_IS_GONE, DELIVERS_CHANGES, GAPS_ARE_REPORTED, PROGRESS_IS_TRUE, WHOLE_REVISIONS,
-};
-
 use super::stream::{ANSWERS_REQUESTS, MAKES_PROGRESS, STARTS_NOW};
+use super::watcher::{
+    COMPACTED_IS_GONE, DELIVERS_CHANGES, ENDS_ON_REVOKE, EVENT_IS_AUTHORIZED, GAPS_ARE_REPORTED, PROGRESS_IS_TRUE,
+    WHOLE_REVISIONS,
+};
 use crate::api::auth::{AuthRequest, Change, Credential, Login, NewPassword};
 use crate::api::kv::{Delete, Event, KvRequest};
 use crate::api::watch::WatchResponse::{Canceled, Compacted, Created, Position, Progress, Refused, Sent};

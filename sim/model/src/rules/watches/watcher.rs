@@ -1,15 +1,21 @@
 //! The guarantees of etcd's robustness tests: a watcher receives every change of its keys from its start revision on,
 //! once, in order, and in whole revisions. Its progress is accurate, and a gap is reported.
 
-use quorate_check::auth::watches::{ENDS_ON_REVOKE, EVENT_IS_AUTHORIZED};
-use quorate_check::etcd::watches::{
-    COMPACTED_IS_GONE, DELIVERS_CHANGES, GAPS_ARE_REPORTED, PROGRESS_IS_TRUE, WHOLE_REVISIONS,
-};
-
 use super::context::{Checked, WatchContext, require};
 use crate::api::kv::Event;
 use crate::api::watch::{Create, EventId};
 use crate::timeline::Step;
+
+pub(super) const DELIVERS_CHANGES: &str = "a watch delivers every event from its start revision, once and in order";
+/// A client that resumes after the last event must not miss the rest of its revision.
+pub(super) const WHOLE_REVISIONS: &str = "a watch delivers each revision atomically";
+/// Kubernetes considers its cache complete up to the revision of a progress notification.
+pub(super) const PROGRESS_IS_TRUE: &str = "a progress notification follows all events up to its revision";
+pub(super) const GAPS_ARE_REPORTED: &str = "a watch reports a compaction only if its next revision is compacted";
+/// Otherwise the response would depend on the node's other watchers.
+pub(super) const COMPACTED_IS_GONE: &str = "a watch from a compacted revision delivers no events";
+pub(super) const EVENT_IS_AUTHORIZED: &str = "a watch delivers no event from after its permission was revoked";
+pub(super) const ENDS_ON_REVOKE: &str = "a watch is denied if and only if it lacks permission";
 
 /// How many progress notifications a watcher may still get after its permission is revoked.
 const UNAUTHORIZED_PROGRESS_MAX: usize = 2;
