@@ -16,11 +16,8 @@
 //!   writes in order and compares every response; O(n log n).
 //! - [`linearizability`]: an independent second check, for runs of real processes, where there is no log. It searches
 //!   for an order of each key's operations and ignores revisions.
-//! - [`log_order`]: the check in log order, for any state machine with a sequential model. For the key-value store, it
-//!   checks that the responses follow from the log.
+//! - [`log_order`]: the check in log order, for any state machine with a sequential model.
 //! - [`cluster_time`]: the timestamps of commands never run fast.
-//! - [`etcd`]: the store as clients of etcd's API see it: transactions, MVCC reads, watches, leases.
-//! - [`auth`]: authentication and authorization while users, roles and permissions change.
 //! - [`raft`]: the safety properties of Raft, over facts observed inside the nodes.
 //!
 //! If a property does not hold, the result is a [`Violation`](history::Violation): the property, the contradiction, and
@@ -45,10 +42,8 @@
 //! assert_eq!((violation.property, violation.operations), (REAL_TIME, vec![put, get]));
 //! ```
 
-pub mod auth;
 pub mod cluster_time;
 mod compat;
-pub mod etcd;
 pub mod history;
 pub mod linearizability;
 pub mod log_order;
@@ -59,4 +54,4 @@ pub mod revision_order;
 #[doc(hidden)]
 #[deprecated]
 #[allow(deprecated)]
-pub use self::compat::rights;
+pub use self::compat::{auth, etcd, rights};

@@ -17,7 +17,6 @@
 
 mod acknowledged;
 mod attribution;
-pub mod kv_model;
 mod real_time;
 mod replay;
 

@@ -1,9 +1,8 @@
 //! Tests of the checkers: with fixed histories, with random histories of a simulated store, and by brute force.
 
-mod auth;
 mod brute;
 mod cluster_time;
-mod etcd;
+mod compat;
 mod linearizability;
 mod log_order;
 mod raft;

@@ -30,7 +30,7 @@ use watches::Watch;
 #[doc(hidden)]
 #[deprecated]
 #[allow(deprecated)]
-pub use crate::compat::etcd::*;
+pub use crate::compat::etcd_modules::*;
 
 /// A command in the log, with the state machine's response.
 pub type Logged = Entry<Write, WriteResponse>;

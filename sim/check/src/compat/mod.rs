@@ -1,10 +1,16 @@
 //! The API of earlier releases, for programs that were written against one. Nothing in the project uses it.
 //!
+//! `auth`, `etcd` and `kv_model` are frozen models of the store, which the reference model in `sim/model` supersedes.
+//!
 //! `rights` is the former name of `auth`. Each other submodule is re-exported by the public module whose old names it
 //! holds. An enum is aliased with `pub use`, because a type alias would break `use Enum::Variant`.
 
-#![deprecated(note = "renamed: see the upgrade page of the manual")]
+#![deprecated(note = "renamed or superseded: see the upgrade page of the manual")]
 #![allow(deprecated, missing_docs)]
+
+pub mod auth;
+pub mod etcd;
+pub mod kv_model;
 
 use std::time::Duration;
 
@@ -38,7 +44,7 @@ impl Store {
     }
 }
 
-pub mod etcd {
+pub mod etcd_modules {
     pub mod answers {
         pub use crate::etcd::responses::check;
     }
@@ -59,6 +65,7 @@ pub mod etcd_watches {
 }
 
 pub mod log_order {
+    pub use super::kv_model;
     pub use crate::log_order::CallResult as Learnt;
 
     pub type Place = crate::log_order::LogPosition;

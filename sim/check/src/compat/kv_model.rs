@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
-use super::{LogPosition, Model};
 use crate::history::Condition;
+use crate::log_order::{LogPosition, Model};
 
 /// A command of the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
