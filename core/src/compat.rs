@@ -14,7 +14,7 @@ use crate::config::Timing;
 use crate::digest::Digest;
 use crate::log::purge::Purgeable;
 use crate::membership::{LeaderView, Proposal};
-use crate::predecessor::{Listening, Verdict};
+use crate::predecessor::{DialReaction, Listening};
 use crate::types::NodeId;
 use crate::wire::HandshakeError;
 
@@ -38,7 +38,7 @@ renamed_methods! {
     Digest: answered(self: &mut Self, index: u64, response: &[u8]) => add_response;
     HandshakeError: is_of_disk(self: &Self) -> bool => is_stale_disk;
     LeaderView<'_>: tend(self: Self) -> Option<Proposal> => next_step;
-    Listening: hear(self: &mut Self, verdict: Verdict, claim: Claim) => observe;
+    Listening: hear(self: &mut Self, verdict: DialReaction, claim: Claim) => observe;
     Purgeable: upto(self: Self, needed: Option<u64>) -> Option<u64> => up_to;
     Timing: answer_ms(self: &Self) -> u64 => rpc_timeout_ms;
 }
@@ -53,10 +53,12 @@ pub mod log {
 
 pub mod recovery {
     pub use super::log::Damage;
-    pub use crate::log::recovery::CorruptionKind as DamageKind;
+    pub use crate::log::recovery::{CorruptionKind as DamageKind, SegmentAction as Verdict};
 }
 
 pub mod membership {
+    pub use crate::membership::ChangeDecision as Verdict;
+
     pub type View<'a> = crate::membership::LeaderView<'a>;
 
     pub mod repeat {
@@ -65,7 +67,9 @@ pub mod membership {
 }
 
 pub mod predecessor {
-    pub use crate::predecessor::{ListenResult as Heard, SingleNodeState as Standing, classify_dial as judge};
+    pub use crate::predecessor::{
+        DialReaction as Verdict, ListenResult as Heard, SingleNodeState as Standing, classify_dial as judge,
+    };
 }
 
 pub mod state_keys {

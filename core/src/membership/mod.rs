@@ -127,7 +127,7 @@ pub enum Proposal {
 /// The decision on a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
-pub enum Verdict {
+pub enum ChangeDecision {
     /// Propose this.
     Propose(Proposal),
     /// Nothing to do: the membership is already as requested.
@@ -138,8 +138,8 @@ pub enum Verdict {
     Refuse(MembershipError),
 }
 
-fn reject(kind: MemberErrorKind, text: String) -> Verdict {
-    Verdict::Refuse(MembershipError::new(kind, text))
+fn reject(kind: MemberErrorKind, text: String) -> ChangeDecision {
+    ChangeDecision::Refuse(MembershipError::new(kind, text))
 }
 
 /// Resolves `who`, an id of 16 hexadecimal digits or a name, to a member.
@@ -176,14 +176,14 @@ pub struct LeaderView<'a> {
 
 impl LeaderView<'_> {
     /// Decides a request: see the table of the [module](self).
-    pub fn decide(self, change: Change) -> Verdict {
+    pub fn decide(self, change: Change) -> ChangeDecision {
         if self.membership.is_joint() {
-            return Verdict::Wait;
+            return ChangeDecision::Wait;
         }
         let id = change.id();
         let member = self.membership.members.get(&change.id());
         match (change, member) {
-            (Change::Add { .. }, Some(_)) => Verdict::Done,
+            (Change::Add { .. }, Some(_)) => ChangeDecision::Done,
             (Change::Add { member, .. }, None) => self.add(id, member),
             (_, None) => reject(MemberErrorKind::NotFound, format!("node {id} is not a member")),
             (Change::Remove { force, .. }, Some(member)) => self.remove(id, member, force),
@@ -193,13 +193,13 @@ impl LeaderView<'_> {
                 let name = if is_free { name } else { member.name.clone() };
                 let moved = Member { name, peer_addrs, api_addrs, machine_version, feature_level, ..member.clone() };
                 if moved == *member {
-                    return Verdict::Done;
+                    return ChangeDecision::Done;
                 }
                 if let Some(error) = self.reject_old(&moved) {
                     return error;
                 }
                 let set = BTreeMap::from([(id, moved)]);
-                Verdict::Propose(Proposal::Members { set, drop: BTreeSet::new() })
+                ChangeDecision::Propose(Proposal::Members { set, drop: BTreeSet::new() })
             }
         }
     }
@@ -214,7 +214,7 @@ impl LeaderView<'_> {
             self.membership.members.iter().filter(|(id, m)| !self.membership.is_voter(**id) && !m.stays_learner);
         let (successors, others): (Vec<_>, Vec<_>) = learners.partition(|(_, member)| member.replaces.is_some());
         successors.into_iter().chain(others).find_map(|(id, member)| match self.promote(*id, member) {
-            Verdict::Propose(proposal) => Some(proposal),
+            ChangeDecision::Propose(proposal) => Some(proposal),
             _ => None,
         })
     }
@@ -224,7 +224,7 @@ impl LeaderView<'_> {
     }
 
     /// Rejects a node whose binary is older than the cluster's version or feature level.
-    fn reject_old(self, member: &Member) -> Option<Verdict> {
+    fn reject_old(self, member: &Member) -> Option<ChangeDecision> {
         let Member { name, machine_version: version, feature_level: level, .. } = member;
         let needed_version = self.membership.machine_version();
         let needed_level = self.membership.feature_level();
@@ -239,7 +239,7 @@ impl LeaderView<'_> {
         Some(reject(MemberErrorKind::Conflict, text))
     }
 
-    fn add(self, id: NodeId, mut member: Member) -> Verdict {
+    fn add(self, id: NodeId, mut member: Member) -> ChangeDecision {
         let members = &self.membership.members;
         if let Some(error) = self.reject_old(&member) {
             return error;
@@ -271,12 +271,12 @@ impl LeaderView<'_> {
         member.stays_learner |= old.is_empty() && !drop.is_empty() && drop.iter().all(|(_, m)| m.stays_learner);
         member.replaces = old.first().map(|(id, _)| **id);
         let drop = drop.into_iter().map(|(id, _)| *id).collect();
-        Verdict::Propose(Proposal::Members { set: BTreeMap::from([(id, member)]), drop })
+        ChangeDecision::Propose(Proposal::Members { set: BTreeMap::from([(id, member)]), drop })
     }
 
-    fn remove(self, id: NodeId, member: &Member, force: bool) -> Verdict {
+    fn remove(self, id: NodeId, member: &Member, force: bool) -> ChangeDecision {
         if !self.membership.is_voter(id) {
-            return Verdict::Propose(Proposal::Members { set: BTreeMap::new(), drop: BTreeSet::from([id]) });
+            return ChangeDecision::Propose(Proposal::Members { set: BTreeMap::new(), drop: BTreeSet::from([id]) });
         }
         let voters = self.voters(None, Some(id));
         if voters.is_empty() {
@@ -288,11 +288,11 @@ impl LeaderView<'_> {
                 let text = format!("without {:?} the cluster could not go on: {why}", member.name);
                 reject(MemberErrorKind::WouldLoseQuorum, text)
             }
-            _ => Verdict::Propose(Proposal::Voters { add: None, remove: Some(id) }),
+            _ => ChangeDecision::Propose(Proposal::Voters { add: None, remove: Some(id) }),
         }
     }
 
-    fn promote(self, id: NodeId, member: &Member) -> Verdict {
+    fn promote(self, id: NodeId, member: &Member) -> ChangeDecision {
         let name = &member.name;
         let progress = self.progress(id);
         if self.membership.is_voter(id) {
@@ -315,7 +315,7 @@ impl LeaderView<'_> {
                 let text = format!("with {name:?} as a voter the cluster could not go on: {why}");
                 reject(MemberErrorKind::WouldLoseQuorum, text)
             }
-            None => Verdict::Propose(Proposal::Voters { add: Some(id), remove: replaced }),
+            None => ChangeDecision::Propose(Proposal::Voters { add: Some(id), remove: replaced }),
         }
     }
 

@@ -28,13 +28,13 @@ fn seen(states: &[MemberProgress]) -> BTreeMap<NodeId, MemberProgress> {
     (1..).map(NodeId).zip(states.iter().copied()).collect()
 }
 
-fn decide(membership: &Membership, states: &[MemberProgress], change: Change) -> Verdict {
+fn decide(membership: &Membership, states: &[MemberProgress], change: Change) -> ChangeDecision {
     LeaderView { membership, seen: &seen(states) }.decide(change)
 }
 
-fn rejected(verdict: Verdict) -> MemberErrorKind {
+fn rejected(verdict: ChangeDecision) -> MemberErrorKind {
     match verdict {
-        Verdict::Refuse(error) => error.kind,
+        ChangeDecision::Refuse(error) => error.kind,
         other => panic!("{other:?}"),
     }
 }
@@ -47,13 +47,13 @@ fn remove(id: u64, force: bool) -> Change {
     Change::Remove { id: NodeId(id), force }
 }
 
-fn members(set: &[(u64, Member)], drop: &[u64]) -> Verdict {
+fn members(set: &[(u64, Member)], drop: &[u64]) -> ChangeDecision {
     let set = set.iter().map(|(id, member)| (NodeId(*id), member.clone())).collect();
-    Verdict::Propose(Proposal::Members { set, drop: drop.iter().copied().map(NodeId).collect() })
+    ChangeDecision::Propose(Proposal::Members { set, drop: drop.iter().copied().map(NodeId).collect() })
 }
 
-fn voters(add: Option<u64>, remove: Option<u64>) -> Verdict {
-    Verdict::Propose(Proposal::Voters { add: add.map(NodeId), remove: remove.map(NodeId) })
+fn voters(add: Option<u64>, remove: Option<u64>) -> ChangeDecision {
+    ChangeDecision::Propose(Proposal::Voters { add: add.map(NodeId), remove: remove.map(NodeId) })
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn nothing_is_changed_while_the_configuration_is_joint() {
     let mut membership = cluster(&[named("a"), named("b")], 2);
     membership.configs.push([NodeId(1)].into());
     for change in [add(3, named("c")), remove(2, true), Change::Promote { id: NodeId(2) }] {
-        assert_eq!(decide(&membership, &[READY, READY], change), Verdict::Wait);
+        assert_eq!(decide(&membership, &[READY, READY], change), ChangeDecision::Wait);
     }
     let view = LeaderView { membership: &membership, seen: &seen(&[READY, LOST]) };
     assert_eq!(view.next_step(), Some(Proposal::Finish));
@@ -86,7 +86,7 @@ fn nothing_is_changed_while_the_configuration_is_joint() {
 fn a_new_member_starts_as_a_learner() {
     let membership = cluster(&[named("a")], 1);
     assert_eq!(decide(&membership, &[READY], add(2, named("b"))), members(&[(2, named("b"))], &[]));
-    assert_eq!(decide(&membership, &[READY], add(1, named("x"))), Verdict::Done, "a retry with the same id");
+    assert_eq!(decide(&membership, &[READY], add(1, named("x"))), ChangeDecision::Done, "a retry with the same id");
     assert_eq!(rejected(decide(&membership, &[LOST], add(2, named("a")))), MemberErrorKind::Taken);
     let elsewhere = Member { peer_addrs: vec!["a:2380".into()], ..named("b") };
     assert_eq!(rejected(decide(&membership, &[READY], add(2, elsewhere.clone()))), MemberErrorKind::Conflict);
@@ -161,7 +161,7 @@ fn a_removal_leaves_a_quorum_or_is_forced_and_never_takes_the_last_voter() {
     assert_eq!(decide(&three, &[READY, READY, LOST], remove(3, false)), voters(None, Some(3)));
     assert_eq!(decide(&three, &[READY, READY, READY], remove(1, false)), voters(None, Some(1)));
     let verdict = decide(&three, &[READY, READY, LOST], remove(2, false));
-    let Verdict::Refuse(error) = &verdict else { panic!("{verdict:?}") };
+    let ChangeDecision::Refuse(error) = &verdict else { panic!("{verdict:?}") };
     assert!(error.kind == MemberErrorKind::WouldLoseQuorum && error.text.contains('c'), "{error}");
     assert_eq!(decide(&three, &[READY, READY, LOST], remove(2, true)), voters(None, Some(2)));
 }
@@ -204,7 +204,7 @@ fn new_addresses_replace_the_record_and_keep_the_rest_of_it() {
         feature_level: 0,
     };
     let moved = |addr: &str| renamed("", addr);
-    assert_eq!(decide(&membership, &[READY], moved("b:2380")), Verdict::Done);
+    assert_eq!(decide(&membership, &[READY], moved("b:2380")), ChangeDecision::Done);
     let new = Member { peer_addrs: vec!["z:1".into()], ..old };
     assert_eq!(decide(&membership, &[READY], moved("z:1")), members(&[(2, new.clone())], &[]));
     // A name that is taken is ignored; the new address still applies.
@@ -285,9 +285,10 @@ proptest! {
         let before: Vec<u64> = (1..=voting).collect();
         let change = if removes { remove(who, false) } else { Change::Promote { id: NodeId(who) } };
         let verdict = decide(&membership, &states, change);
-        let automatic = LeaderView { membership: &membership, seen: &seen(&states) }.next_step().map(Verdict::Propose);
+        let automatic =
+            LeaderView { membership: &membership, seen: &seen(&states) }.next_step().map(ChangeDecision::Propose);
         for verdict in [Some(verdict), automatic].into_iter().flatten() {
-            if let Verdict::Propose(Proposal::Voters { add, remove }) = verdict {
+            if let ChangeDecision::Propose(Proposal::Voters { add, remove }) = verdict {
                 let after: Vec<u64> = (1..=8).filter(|id| {
                     (*id <= voting && remove != Some(NodeId(*id))) || add == Some(NodeId(*id))
                 }).collect();

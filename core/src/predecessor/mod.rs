@@ -50,7 +50,7 @@ pub enum SingleNodeState {
 
 /// The reaction to a connection from a member of another cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Verdict {
+pub enum DialReaction {
     /// Nothing.
     Ignore,
     /// Log that another cluster expects a node at this address.
@@ -68,26 +68,26 @@ pub enum Verdict {
 }
 
 /// Applies the table of the [module](self). `name` and `token` are the local node's.
-pub fn classify_dial(state: SingleNodeState, name: &str, token: &str, target: Option<&DialTarget>) -> Verdict {
+pub fn classify_dial(state: SingleNodeState, name: &str, token: &str, target: Option<&DialTarget>) -> DialReaction {
     let Some(target) = target else {
         return match state {
-            SingleNodeState::Blank => Verdict::Stop,
-            SingleNodeState::InDoubt | SingleNodeState::Settled => Verdict::Tell,
-            SingleNodeState::Refusing => Verdict::Ignore,
+            SingleNodeState::Blank => DialReaction::Stop,
+            SingleNodeState::InDoubt | SingleNodeState::Settled => DialReaction::Tell,
+            SingleNodeState::Refusing => DialReaction::Ignore,
         };
     };
     // A node that joined without a token does not know its cluster's token.
     let is_other_token = !target.has_token(token) && !target.has_token(DEFAULT_TOKEN) && token != DEFAULT_TOKEN;
     if !target.is_named(name) || is_other_token {
-        return Verdict::Ignore;
+        return DialReaction::Ignore;
     }
     match (state, target.contact) {
-        (SingleNodeState::Blank, Contact::Lost) => Verdict::Join,
-        (SingleNodeState::Blank, _) => Verdict::Listen,
-        (SingleNodeState::InDoubt, Contact::Lost) => Verdict::Refuse,
-        (SingleNodeState::Refusing, Contact::Lately) => Verdict::Serve,
-        (SingleNodeState::Settled, Contact::Lost) => Verdict::Tell,
-        _ => Verdict::Ignore,
+        (SingleNodeState::Blank, Contact::Lost) => DialReaction::Join,
+        (SingleNodeState::Blank, _) => DialReaction::Listen,
+        (SingleNodeState::InDoubt, Contact::Lost) => DialReaction::Refuse,
+        (SingleNodeState::Refusing, Contact::Lately) => DialReaction::Serve,
+        (SingleNodeState::Settled, Contact::Lost) => DialReaction::Tell,
+        _ => DialReaction::Ignore,
     }
 }
 
@@ -105,7 +105,7 @@ pub fn is_gone(responses: &[Option<ClusterId>]) -> bool {
 #[derive(Clone, Debug)]
 pub struct Listening {
     timeout: Duration,
-    strongest: Option<(Verdict, Claim)>,
+    strongest: Option<(DialReaction, Claim)>,
 }
 
 /// The next step of an empty node that listens for claims.
@@ -129,11 +129,11 @@ impl Listening {
     }
 
     /// Records a connection and its verdict from [`classify_dial`]. The strongest verdict wins.
-    pub fn observe(&mut self, verdict: Verdict, claim: Claim) {
-        let outranks = |(before, known): &(Verdict, Claim)| {
+    pub fn observe(&mut self, verdict: DialReaction, claim: Claim) {
+        let outranks = |(before, known): &(DialReaction, Claim)| {
             verdict > *before || (verdict == *before && known.peer_addrs.is_empty())
         };
-        if verdict >= Verdict::Stop && self.strongest.as_ref().is_none_or(outranks) {
+        if verdict >= DialReaction::Stop && self.strongest.as_ref().is_none_or(outranks) {
             self.strongest = Some((verdict, claim));
         }
     }
@@ -141,10 +141,10 @@ impl Listening {
     /// The next step `after` this much time of listening.
     pub fn decide(&self, after: Duration) -> ListenResult {
         match &self.strongest {
-            Some((Verdict::Join, claim)) => ListenResult::Join(claim.clone()),
-            Some((Verdict::Listen, _)) if after < DETECTION_TIMEOUT.max(self.timeout) => ListenResult::NotYet,
+            Some((DialReaction::Join, claim)) => ListenResult::Join(claim.clone()),
+            Some((DialReaction::Listen, _)) if after < DETECTION_TIMEOUT.max(self.timeout) => ListenResult::NotYet,
             _ if after < self.timeout => ListenResult::NotYet,
-            Some((Verdict::Stop, claim)) => ListenResult::Stop(claim.clone()),
+            Some((DialReaction::Stop, claim)) => ListenResult::Stop(claim.clone()),
             _ => ListenResult::Nobody,
         }
     }

@@ -117,12 +117,12 @@ impl World {
         let claim = Claim { cluster: 7, member: format!("n{}", at + 2), peer_addrs };
         match (&mut self.process, verdict) {
             (Process::Listens(listening, _), verdict) => listening.observe(verdict, claim),
-            (_, Verdict::Refuse) if self.found.is_some_and(|(by, _)| by != at) => {}
-            (_, Verdict::Refuse) => {
+            (_, DialReaction::Refuse) if self.found.is_some_and(|(by, _)| by != at) => {}
+            (_, DialReaction::Refuse) => {
                 self.disk = Disk::Second(Some(claim));
                 self.found = None;
             }
-            (_, Verdict::Serve) => {
+            (_, DialReaction::Serve) => {
                 self.disk = Disk::Second(None);
                 self.found = Some((at, BELIEVED_FOR));
             }
@@ -262,9 +262,9 @@ fn a_single_node_serves_while_the_dialled_member_is_alive_elsewhere() {
     let target = |contact| DialTarget { name: "n1".into(), token: DEFAULT_TOKEN.into(), peer_addrs: vec![], contact };
     let decided = |state, contact| classify_dial(state, "n1", DEFAULT_TOKEN, Some(&target(contact)));
     for contact in [Contact::NotYet, Contact::Lately] {
-        assert_eq!(decided(SingleNodeState::InDoubt, contact), Verdict::Ignore);
+        assert_eq!(decided(SingleNodeState::InDoubt, contact), DialReaction::Ignore);
     }
     // The member was down for a while, and is back.
-    assert_eq!(decided(SingleNodeState::InDoubt, Contact::Lost), Verdict::Refuse);
-    assert_eq!(decided(SingleNodeState::Refusing, Contact::Lately), Verdict::Serve);
+    assert_eq!(decided(SingleNodeState::InDoubt, Contact::Lost), DialReaction::Refuse);
+    assert_eq!(decided(SingleNodeState::Refusing, Contact::Lately), DialReaction::Serve);
 }

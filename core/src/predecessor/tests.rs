@@ -9,8 +9,8 @@ fn target(name: &str, token: &str, contact: Contact) -> DialTarget {
 
 #[test]
 fn every_combination_has_the_verdict_of_the_table() {
+    use DialReaction::{Ignore, Join, Listen, Refuse, Serve, Stop, Tell};
     use SingleNodeState::{Blank, InDoubt, Refusing, Settled};
-    use Verdict::{Ignore, Join, Listen, Refuse, Serve, Stop, Tell};
     let states = [Blank, InDoubt, Refusing, Settled];
     let rows = [
         (Contact::Lately, [Listen, Ignore, Serve, Ignore]),
@@ -44,19 +44,19 @@ fn the_strongest_verdict_wins_and_an_undecided_peer_extends_the_wait() {
     let mut listening = Listening::new(within);
     assert_eq!(listening.decide(Duration::ZERO), ListenResult::NotYet);
     assert_eq!(listening.decide(within), ListenResult::Nobody);
-    for verdict in [Verdict::Ignore, Verdict::Tell, Verdict::Refuse, Verdict::Serve] {
+    for verdict in [DialReaction::Ignore, DialReaction::Tell, DialReaction::Refuse, DialReaction::Serve] {
         listening.observe(verdict, claim("n9"));
         assert_eq!(listening.decide(within), ListenResult::Nobody, "{verdict:?}");
     }
-    listening.observe(Verdict::Stop, claim("n2"));
+    listening.observe(DialReaction::Stop, claim("n2"));
     // A newer member may still send a dial target.
     assert_eq!(listening.decide(Duration::ZERO), ListenResult::NotYet);
     assert_eq!(listening.decide(within), ListenResult::Stop(claim("n2")));
-    listening.observe(Verdict::Listen, claim("n3"));
+    listening.observe(DialReaction::Listen, claim("n3"));
     assert_eq!(listening.decide(within), ListenResult::NotYet);
     assert_eq!(listening.decide(DETECTION_TIMEOUT), ListenResult::Nobody, "the member is there, elsewhere");
-    listening.observe(Verdict::Join, claim("n4"));
-    listening.observe(Verdict::Stop, claim("n2"));
+    listening.observe(DialReaction::Join, claim("n4"));
+    listening.observe(DialReaction::Stop, claim("n2"));
     assert_eq!(listening.decide(Duration::ZERO), ListenResult::Join(claim("n4")));
 }
 
@@ -88,7 +88,7 @@ fn a_claim_with_addresses_wins_over_one_without() {
     for order in [[&without, &with], [&with, &without]] {
         let mut listening = Listening::new(Duration::from_secs(1));
         for claim in order {
-            listening.observe(Verdict::Join, claim.clone());
+            listening.observe(DialReaction::Join, claim.clone());
         }
         assert_eq!(listening.decide(Duration::ZERO), ListenResult::Join(with.clone()));
     }

@@ -68,7 +68,7 @@ pub enum Position {
 
 /// What to do with a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum SegmentAction {
     /// Remove the leftover segment.
     Delete,
     /// Replay the segment.
@@ -137,13 +137,13 @@ pub fn recover(
         };
         let reaches_end = successor_end(segments, facts).is_some();
         match verdict(position, reaches_end, facts.tail, facts.any_valid_batch()) {
-            Verdict::Delete => delete.push(facts.segment),
-            Verdict::Keep => check_readable(facts, position)?,
-            Verdict::Cut => {
+            SegmentAction::Delete => delete.push(facts.segment),
+            SegmentAction::Keep => check_readable(facts, position)?,
+            SegmentAction::Cut => {
                 check_readable(facts, position)?;
                 cut = Some((facts.segment, facts.end()));
             }
-            Verdict::Damage => return Err(bad_batch(segments, facts, position)),
+            SegmentAction::Damage => return Err(bad_batch(segments, facts, position)),
         }
     }
     let mut replay = Replay::default();
@@ -156,23 +156,23 @@ pub fn recover(
 
 /// The decision table of the module. `reaches_end` only matters for inner segments: a valid batch ends exactly where
 /// the successor's base says this segment ended.
-pub fn verdict(position: Position, reaches_end: bool, tail: Tail, any_valid_batch: bool) -> Verdict {
+pub fn verdict(position: Position, reaches_end: bool, tail: Tail, any_valid_batch: bool) -> SegmentAction {
     let (_, verdict) = case(position, reaches_end, tail, any_valid_batch);
     verdict
 }
 
 /// The label of a segment's case, and its verdict. The compiler checks that every combination has a row.
 #[rustfmt::skip]
-fn case(position: Position, reaches_end: bool, tail: Tail, any_valid_batch: bool) -> (&'static str, Verdict) {
+fn case(position: Position, reaches_end: bool, tail: Tail, any_valid_batch: bool) -> (&'static str, SegmentAction) {
     match (position, reaches_end, tail, any_valid_batch) {
-        (Position::Before, _,     _,               _)     => ("A",  Verdict::Delete),
-        (Position::Inner,  true,  _,               _)     => ("B",  Verdict::Keep),
-        (Position::Newest, _,     Tail::Clean,     _)     => ("C",  Verdict::Keep),
-        (Position::Newest, _,     Tail::Torn,      _)     => ("D",  Verdict::Cut),
-        (Position::After,  _,     _,               false) => ("E",  Verdict::Delete),
-        (Position::Inner,  false, _,               _)     => ("F1", Verdict::Damage),
-        (Position::Newest, _,     Tail::Overtaken, _)     => ("F2", Verdict::Damage),
-        (Position::After,  _,     _,               true)  => ("F3", Verdict::Damage),
+        (Position::Before, _,     _,               _)     => ("A",  SegmentAction::Delete),
+        (Position::Inner,  true,  _,               _)     => ("B",  SegmentAction::Keep),
+        (Position::Newest, _,     Tail::Clean,     _)     => ("C",  SegmentAction::Keep),
+        (Position::Newest, _,     Tail::Torn,      _)     => ("D",  SegmentAction::Cut),
+        (Position::After,  _,     _,               false) => ("E",  SegmentAction::Delete),
+        (Position::Inner,  false, _,               _)     => ("F1", SegmentAction::Damage),
+        (Position::Newest, _,     Tail::Overtaken, _)     => ("F2", SegmentAction::Damage),
+        (Position::After,  _,     _,               true)  => ("F3", SegmentAction::Damage),
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_core::bootstrap::{Bootstrap, BootstrapError, BootstrapRecord, Claim, Doubt, FILE_NAME, PROMISE_FILE_NAME};
-use quorate_core::predecessor::{ListenResult, Listening, SingleNodeState, Verdict, classify_dial, is_gone};
+use quorate_core::predecessor::{DialReaction, ListenResult, Listening, SingleNodeState, classify_dial, is_gone};
 use quorate_core::wire::{Contact, DialTarget, Hello, RejectCode};
 use quorate_core::{ClusterId, Member, NodeId};
 
@@ -73,25 +73,25 @@ impl RejoinState {
     }
 
     /// Applies a verdict. Returns whether there is something to log or persist.
-    fn apply(&mut self, decision: Verdict, claim: &Claim) -> bool {
+    fn apply(&mut self, decision: DialReaction, claim: &Claim) -> bool {
         let is_disputed = |by: &Claim| by.cluster == claim.cluster && by.member != claim.member;
         match decision {
-            Verdict::Ignore => false,
+            DialReaction::Ignore => false,
             // Only the cluster that claimed this node can withdraw the claim.
-            Verdict::Serve if self.claim().is_none_or(|before| before.cluster != claim.cluster) => false,
-            Verdict::Tell => self.logged.len() < REMEMBERED_MAX && self.logged.insert(claim.cluster_id()),
+            DialReaction::Serve if self.claim().is_none_or(|before| before.cluster != claim.cluster) => false,
+            DialReaction::Tell => self.logged.len() < REMEMBERED_MAX && self.logged.insert(claim.cluster_id()),
             // Conflicting reports from members must not make this node flap.
-            Verdict::Refuse if self.found_by.as_ref().is_some_and(is_disputed) => false,
-            Verdict::Refuse | Verdict::Serve => {
+            DialReaction::Refuse if self.found_by.as_ref().is_some_and(is_disputed) => false,
+            DialReaction::Refuse | DialReaction::Serve => {
                 let claim = Some(claim.clone());
-                let (fenced, found) = if decision == Verdict::Refuse { (claim, None) } else { (None, claim) };
+                let (fenced, found) = if decision == DialReaction::Refuse { (claim, None) } else { (None, claim) };
                 self.found_by = found;
                 if let Some(doubt) = &mut self.doubt {
                     doubt.claim = fenced;
                 }
                 true
             }
-            Verdict::Stop | Verdict::Listen | Verdict::Join => {
+            DialReaction::Stop | DialReaction::Listen | DialReaction::Join => {
                 if let Some(listening) = &mut self.listening {
                     listening.observe(decision, claim.clone());
                 } else if let Some(joining) = self.joining.as_mut().filter(|joining| joining.cluster == claim.cluster) {
@@ -141,10 +141,10 @@ impl ClusterFormation {
         let member = &claim.member;
         let cluster = claim.cluster_id();
         match decision {
-            Verdict::Refuse => {
+            DialReaction::Refuse => {
                 tracing::error!("this node rejects all requests: {}", describe_fence(&claim, &config.name))
             }
-            Verdict::Serve => tracing::warn!(
+            DialReaction::Serve => tracing::warn!(
                 "this node accepts requests again: cluster {cluster} has found its missing member elsewhere"
             ),
             _ => {
@@ -158,7 +158,7 @@ impl ClusterFormation {
         let this = self.clone();
         self.life.spawn(async move {
             this.persist_doubt().await;
-            if decision == Verdict::Refuse {
+            if decision == DialReaction::Refuse {
                 return this.watch_claim().await;
             }
             Runtime::sleep(FOUND_TTL).await;
@@ -467,28 +467,30 @@ mod tests {
         let mut state = in_doubt();
         assert_eq!(state.status(OWN, false), Some(SingleNodeState::InDoubt));
         assert_eq!(state.status(OWN, true), Some(SingleNodeState::Settled));
-        assert!(state.apply(Verdict::Tell, &claim(7, "n2")) && !state.apply(Verdict::Tell, &claim(7, "n3")));
-        assert!(state.apply(Verdict::Refuse, &claim(7, "n2")));
+        assert!(state.apply(DialReaction::Tell, &claim(7, "n2")) && !state.apply(DialReaction::Tell, &claim(7, "n3")));
+        assert!(state.apply(DialReaction::Refuse, &claim(7, "n2")));
         assert_eq!(state.status(OWN, true), Some(SingleNodeState::Refusing));
     }
 
     #[test]
     fn conflicting_claims_do_not_cause_flapping() {
         let mut state = in_doubt();
-        assert!(state.apply(Verdict::Refuse, &claim(7, "n2")));
-        assert!(!state.apply(Verdict::Serve, &claim(8, "n3")), "it knows nothing about this one");
-        assert!(state.apply(Verdict::Serve, &claim(7, "n3")));
+        assert!(state.apply(DialReaction::Refuse, &claim(7, "n2")));
+        assert!(!state.apply(DialReaction::Serve, &claim(8, "n3")), "it knows nothing about this one");
+        assert!(state.apply(DialReaction::Serve, &claim(7, "n3")));
         assert_eq!(state.doubt, in_doubt().doubt, "the hours stay");
-        assert!(!state.apply(Verdict::Refuse, &claim(7, "n2")) && state.claim().is_none());
+        assert!(!state.apply(DialReaction::Refuse, &claim(7, "n2")) && state.claim().is_none());
         // That member's last contact with the lost member was earlier.
-        assert!(state.apply(Verdict::Refuse, &claim(7, "n3")) && state.claim().is_some());
+        assert!(state.apply(DialReaction::Refuse, &claim(7, "n3")) && state.claim().is_some());
     }
 
     #[test]
     fn rejoining_node_learns_new_member_addresses() {
         let mut state = RejoinState { joining: Some(claim(7, "old")), ..RejoinState::default() };
         assert_eq!(state.status(ClusterId::NONE, false), Some(SingleNodeState::Blank));
-        assert!(!state.apply(Verdict::Join, &claim(8, "other")) && !state.apply(Verdict::Join, &claim(7, "new")));
+        assert!(
+            !state.apply(DialReaction::Join, &claim(8, "other")) && !state.apply(DialReaction::Join, &claim(7, "new"))
+        );
         assert_eq!(state.joining.map(|claim| claim.peer_addrs), Some(vec!["new:1".to_owned(), "old:1".to_owned()]));
     }
 }

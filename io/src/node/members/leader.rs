@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_core::bootstrap::{Announcement, DEFAULT_TOKEN};
-use quorate_core::membership::{CAUGHT_UP_ENTRIES, Change, LeaderView, MemberProgress, Proposal, Verdict, find};
+use quorate_core::membership::{CAUGHT_UP_ENTRIES, Change, ChangeDecision, LeaderView, MemberProgress, Proposal, find};
 use quorate_core::wire::MemberErrorKind::{Conflict, NotFound, OtherToken, Unreachable};
 use quorate_core::wire::{MemberAction, MemberDone, MemberRequest, Reason, Request, WriteError};
 use quorate_core::{LogId, Member, Membership, NodeId};
@@ -112,23 +112,23 @@ impl MemberChanges {
             }
             let change = change_of(action, added.as_ref(), &seen.membership)?;
             let node = change.id();
-            let verdict = if seen.committed { seen.view().decide(change) } else { Verdict::Wait };
+            let verdict = if seen.committed { seen.view().decide(change) } else { ChangeDecision::Wait };
             let proposal = match verdict {
-                Verdict::Refuse(error) => return Err(error.into()),
+                ChangeDecision::Refuse(error) => return Err(error.into()),
                 // `at` is present, because the membership has members.
-                Verdict::Done => {
+                ChangeDecision::Done => {
                     return Ok(AttemptResult::Done(MemberDone { cluster, node, at: seen.at.unwrap_or_default() }));
                 }
                 // A retried join must not undo a removal: the node stops when it learns of the removal.
-                Verdict::Propose(_) if is_outdated => {
+                ChangeDecision::Propose(_) if is_outdated => {
                     let text =
                         format!("node {node} is not a member, and was admitted to a cluster after it asked to join");
                     tracing::info!("rejected an outdated request to join: {text}");
                     return Err(rejected(NotFound, text));
                 }
-                Verdict::Propose(proposal) => Some(proposal),
-                Verdict::Wait if seen.committed => Some(Proposal::Finish),
-                Verdict::Wait => None,
+                ChangeDecision::Propose(proposal) => Some(proposal),
+                ChangeDecision::Wait if seen.committed => Some(Proposal::Finish),
+                ChangeDecision::Wait => None,
             };
             let finishes = matches!(proposal, Some(Proposal::Finish));
             let proposed = match proposal {
