@@ -15,12 +15,12 @@ pub struct Entry {
     pub version: u32,
     /// When the first replica applied it, in nanoseconds of the simulation.
     pub applied_ns: u64,
-    pub command: Command,
+    pub command: ModelCommand,
     pub observed: Observed,
 }
 
 #[derive(Clone, Debug, Default)]
-pub enum Command {
+pub enum ModelCommand {
     /// A write, and the state machine's error, if any.
     Request(Request, Option<Rejection>),
     /// Binds the store to a cluster, and starts its history.

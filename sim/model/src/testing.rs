@@ -8,7 +8,7 @@ use crate::api::kv::{KvRequest, Put, Range};
 use crate::api::{KeyRange, Request};
 use crate::call::{Call, Outcome, Protocol};
 use crate::coverage::Coverage;
-use crate::log::{Command, Entry, Observed};
+use crate::log::{Entry, ModelCommand, Observed};
 use crate::rules::{self, Environment};
 use crate::state::auth::Caller;
 use crate::state::{Context, State};
@@ -41,7 +41,7 @@ impl TestRun {
     pub(crate) fn new() -> Self {
         let mut run = Self { context: Context { version: u32::MAX, ..Context::default() }, ..Self::default() };
         run.state.init(&run.context, 1);
-        run.append(Command::Init { cluster: 1 });
+        run.append(ModelCommand::Init { cluster: 1 });
         run
     }
 
@@ -52,7 +52,7 @@ impl TestRun {
     }
 
     /// Appends an entry that leads to [`state`](Self::state).
-    pub(crate) fn append(&mut self, command: Command) -> &mut Entry {
+    pub(crate) fn append(&mut self, command: ModelCommand) -> &mut Entry {
         let observed = Observed {
             revision: self.state.mvcc.revision,
             compacted: self.state.mvcc.compacted,
@@ -75,7 +75,7 @@ impl TestRun {
             Outcome::Ok(response)
         });
         if request.is_write() {
-            self.append(Command::Request(request, rejection));
+            self.append(ModelCommand::Request(request, rejection));
         }
         outcome
     }

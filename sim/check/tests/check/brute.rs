@@ -3,7 +3,7 @@
 use quorate_check::history::{Operation, Outcome};
 use quorate_check::revision_order::LogWrite;
 
-use super::store::Store;
+use super::store::SequentialKv;
 
 /// What an order must agree with, besides values and real-time order.
 #[derive(Clone, Copy)]
@@ -23,7 +23,7 @@ pub fn explains(history: &[Operation], strictness: Strictness<'_>) -> bool {
     };
     let stale_reads = history.iter().filter(|read| read.op.is_stale_read() && read.outcome.revision().is_some());
     let stale_reads = if matches!(strictness, Strictness::Values) { Vec::new() } else { stale_reads.collect() };
-    let store = Store { by_value: matches!(strictness, Strictness::Values), ..Store::default() };
+    let store = SequentialKv { by_value: matches!(strictness, Strictness::Values), ..SequentialKv::default() };
     let mut attempt = Attempt { strictness, stale_reads, order: Vec::new(), states: vec![store] };
     attempt.extend(&history.iter().filter(candidates).collect::<Vec<_>>())
 }
@@ -33,7 +33,7 @@ struct Attempt<'a> {
     stale_reads: Vec<&'a Operation>,
     /// The operations ordered so far. `states` has the initial state, then the state after each.
     order: Vec<&'a Operation>,
-    states: Vec<Store>,
+    states: Vec<SequentialKv>,
 }
 
 impl<'a> Attempt<'a> {

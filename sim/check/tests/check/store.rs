@@ -23,7 +23,7 @@ pub struct Options {
 
 /// The model: an etcd-like store.
 #[derive(Clone, Default)]
-pub struct Store {
+pub struct SequentialKv {
     pub revision: u64,
     pub items: BTreeMap<String, Item>,
     pub log: Vec<LogWrite>,
@@ -31,7 +31,7 @@ pub struct Store {
     pub by_value: bool,
 }
 
-impl Store {
+impl SequentialKv {
     fn holds(&self, guard: &Guard, item: Option<&Item>) -> bool {
         if self.by_value {
             (guard.value == item.map(|item| item.value.clone())) == guard.condition.is
@@ -94,8 +94,8 @@ pub struct Run {
 /// Runs random clients. With `lists`, the history ends with a list of the whole store.
 pub fn run(seed: u64, options: Options) -> Run {
     let mut random = Random::new(seed);
-    let mut store = Store::default();
-    let mut snapshots = vec![Store::default()];
+    let mut store = SequentialKv::default();
+    let mut snapshots = vec![SequentialKv::default()];
     let mut recorder = Recorder::new();
     let mut clients: Vec<Client> = (0..options.clients).map(|_| Client::Idle).collect();
     let mut lingering: Vec<Op> = Vec::new();

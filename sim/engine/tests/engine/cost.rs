@@ -17,7 +17,7 @@ const BATCH: u64 = 10;
 const ROWS_MAX: u64 = 50;
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) enum Command {
+pub(crate) enum ListCommand {
     Append,
     Count,
 }
@@ -29,19 +29,19 @@ pub(crate) struct List {
 }
 
 impl StateMachine for List {
-    type Command = Command;
+    type Command = ListCommand;
     type Response = u64;
 
-    fn apply(&self, _: &Context, command: Command, state: &mut State<'_>) -> u64 {
+    fn apply(&self, _: &Context, command: ListCommand, state: &mut State<'_>) -> u64 {
         let len = ITEMS.last(state).map_or(0, |(last, ())| last + 1);
         match command {
-            Command::Append => {
+            ListCommand::Append => {
                 for item in len..len + BATCH {
                     ITEMS.insert(state, &item, &());
                 }
             }
-            Command::Count if self.counts_by_scan => return ITEMS.iter(state).count() as u64,
-            Command::Count => {}
+            ListCommand::Count if self.counts_by_scan => return ITEMS.iter(state).count() as u64,
+            ListCommand::Count => {}
         }
         len
     }
@@ -60,13 +60,13 @@ impl TypedTrial for Lists {
         List { counts_by_scan: self.counts_by_scan }
     }
 
-    fn draw(&self, rng: &mut SplitMix) -> Command {
-        if rng.chance(700) { Command::Append } else { Command::Count }
+    fn draw(&self, rng: &mut SplitMix) -> ListCommand {
+        if rng.chance(700) { ListCommand::Append } else { ListCommand::Count }
     }
 
-    fn expect(&self, _: &Context, len: &mut u64, command: Command) -> u64 {
+    fn expect(&self, _: &Context, len: &mut u64, command: ListCommand) -> u64 {
         let before = *len;
-        *len += if matches!(command, Command::Append) { BATCH } else { 0 };
+        *len += if matches!(command, ListCommand::Append) { BATCH } else { 0 };
         before
     }
 

@@ -10,7 +10,7 @@ use quorate_sim::harness::{Typed, TypedTrial, check, find_violation};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-enum Command {
+enum LeaseCommand {
     /// Takes a lease for `lasts_ms`, or renews it.
     Take { lease: u8, lasts_ms: u64 },
     /// Returns the leases that have not expired.
@@ -30,11 +30,11 @@ enum Bug {
 struct Leases(Bug);
 
 impl StateMachine for Leases {
-    type Command = Command;
+    type Command = LeaseCommand;
     type Response = Vec<u8>;
 
-    fn apply(&self, context: &Context, command: Command, state: &mut State<'_>) -> Vec<u8> {
-        let Command::Take { lease, lasts_ms } = command else {
+    fn apply(&self, context: &Context, command: LeaseCommand, state: &mut State<'_>) -> Vec<u8> {
+        let LeaseCommand::Take { lease, lasts_ms } = command else {
             return LEASES.iter(state).map(|(lease, _)| lease).collect();
         };
         if let Some(ends) = LEASES.get(state, &lease)
@@ -74,20 +74,20 @@ impl TypedTrial for LeaseClients {
         Leases(self.0)
     }
 
-    fn draw(&self, rng: &mut SplitMix) -> Command {
+    fn draw(&self, rng: &mut SplitMix) -> LeaseCommand {
         if rng.chance(600) {
-            Command::Take { lease: rng.below(6) as u8, lasts_ms: rng.skewed(50, 3_000) }
+            LeaseCommand::Take { lease: rng.below(6) as u8, lasts_ms: rng.skewed(50, 3_000) }
         } else {
-            Command::List
+            LeaseCommand::List
         }
     }
 
-    fn expect(&self, context: &Context, leases: &mut Self::Model, command: Command) -> Vec<u8> {
+    fn expect(&self, context: &Context, leases: &mut Self::Model, command: LeaseCommand) -> Vec<u8> {
         match command {
-            Command::Take { lease, lasts_ms } => {
+            LeaseCommand::Take { lease, lasts_ms } => {
                 _ = leases.insert(lease, context.time + Duration::from_millis(lasts_ms))
             }
-            Command::List => return leases.keys().copied().collect(),
+            LeaseCommand::List => return leases.keys().copied().collect(),
         }
         vec![]
     }

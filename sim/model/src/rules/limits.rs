@@ -12,7 +12,7 @@ use crate::api::{KeyRange, Rejection, Request, Response};
 use crate::call::{Call, Outcome, Protocol};
 use crate::coverage::{Coverage, Goal};
 use crate::environment::NodeOptions;
-use crate::log::{Command, Entry};
+use crate::log::{Entry, ModelCommand};
 use crate::state::settings::ops_needed;
 use crate::state::work::parts;
 use crate::state::{HISTORY_VERSION, KEY_BYTES_MAX, State};
@@ -113,7 +113,7 @@ pub(super) fn may_reject(run: &Run<'_>, call: &Call) -> bool {
 
 /// Whether the state machine rejected an entry for its work, and it may have exceeded the budget.
 pub(super) fn may_reject_entry(state: &State, entry: &Entry, coverage: &mut Coverage) -> bool {
-    let Command::Request(request, rejection) = &entry.command else { return false };
+    let ModelCommand::Request(request, rejection) = &entry.command else { return false };
     let limits = state.settings.limits();
     match (request, rejection) {
         (Request::Kv(KvRequest::Txn(txn)), Some(Rejection::TooMuchWork)) => {
@@ -243,7 +243,7 @@ mod tests {
             let cases = [(too_low, Some(rejection), None), (too_low, None, Some(property))];
             for (limits, error, expected) in cases.into_iter().chain([(enough, Some(rejection), Some(property))]) {
                 let mut run = run_with(limits);
-                run.append(Command::Request(request.clone(), error));
+                run.append(ModelCommand::Request(request.clone(), error));
                 assert_eq!(run.violated(), expected, "{limits:?}, {error:?}");
             }
         }

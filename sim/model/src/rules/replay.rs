@@ -7,7 +7,7 @@ use super::retention::Compactions;
 use super::storage::{self, Storage};
 use super::{leases, limits};
 use crate::coverage::Coverage;
-use crate::log::{Command, Entry};
+use crate::log::{Entry, ModelCommand};
 use crate::state::auth::Caller;
 use crate::state::{Context, State};
 use crate::timeline::{Step, Timeline};
@@ -30,12 +30,12 @@ pub(super) fn replay(log: &[Entry], coverage: &mut Coverage) -> Result<Timeline,
         check_revisions(&state, entry)?;
         let after = storage.after(timeline.last(), &state, entry, coverage)?;
         let request = match &entry.command {
-            Command::Request(request, _) if state != *timeline.last() => Some(request.clone()),
+            ModelCommand::Request(request, _) if state != *timeline.last() => Some(request.clone()),
             _ => None,
         };
         timeline.steps.push(step(request, state));
         timeline.steps.extend((after != *timeline.last()).then(|| step(None, after)));
-        if matches!(entry.command, Command::Restore) {
+        if matches!(entry.command, ModelCommand::Restore) {
             for step in &mut timeline.steps {
                 step.request = None;
             }
@@ -48,7 +48,7 @@ fn apply(state: &State, context: &Context, entry: &Entry, coverage: &mut Coverag
     let mut next = state.clone();
     match &entry.command {
         _ if limits::may_reject_entry(state, entry, coverage) => {}
-        Command::Request(request, rejection) => {
+        ModelCommand::Request(request, rejection) => {
             let executed = state.execute(context, &Caller::Node, request);
             let expected = executed.as_ref().err();
             if expected != rejection.as_ref() {
@@ -58,11 +58,11 @@ fn apply(state: &State, context: &Context, entry: &Entry, coverage: &mut Coverag
             }
             next = executed.map_or(next, |(_, next)| next);
         }
-        Command::Init { cluster } => next.init(context, *cluster),
-        Command::Restore => next.mvcc.is_restored = true,
-        Command::SetMembers(cluster) => next.cluster = cluster.clone(),
-        Command::Tick => leases::expire(&mut next, entry, coverage)?,
-        Command::Nothing => {}
+        ModelCommand::Init { cluster } => next.init(context, *cluster),
+        ModelCommand::Restore => next.mvcc.is_restored = true,
+        ModelCommand::SetMembers(cluster) => next.cluster = cluster.clone(),
+        ModelCommand::Tick => leases::expire(&mut next, entry, coverage)?,
+        ModelCommand::Nothing => {}
     }
     Ok(next)
 }
@@ -94,7 +94,7 @@ mod tests {
         let changes: [fn(&mut [Entry]); 3] = [
             |log| log[1].observed.revision += 1,
             |log| log[0].observed.compacted -= 1,
-            |log| log[1].command = Command::Request(put("a", "1"), Some(Rejection::KeyNotFound)),
+            |log| log[1].command = ModelCommand::Request(put("a", "1"), Some(Rejection::KeyNotFound)),
         ];
         for change in changes {
             let mut run = TestRun::new();

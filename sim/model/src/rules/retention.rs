@@ -12,7 +12,7 @@ use crate::api::Request;
 use crate::api::kv::{Event, KvRequest};
 use crate::api::settings::Retention;
 use crate::coverage::{Coverage, Goal};
-use crate::log::{Command, Entry};
+use crate::log::{Entry, ModelCommand};
 use crate::state::State;
 use crate::state::settings::BUDGET_VERSION;
 use crate::timeline::Timeline;
@@ -53,8 +53,8 @@ impl Compactions {
         match entry.command {
             _ if state.mvcc.cluster.is_none() => return Ok(state),
             // These compact further than the retention did.
-            Command::Request(Request::Kv(KvRequest::Compact { revision: 2.., .. }), None) => return Ok(state),
-            Command::Init { cluster } if state.mvcc.cluster != Some(cluster) => return Ok(state),
+            ModelCommand::Request(Request::Kv(KvRequest::Compact { revision: 2.., .. }), None) => return Ok(state),
+            ModelCommand::Init { cluster } if state.mvcc.cluster != Some(cluster) => return Ok(state),
             _ => {}
         }
         let retention = state.settings.retention;
@@ -69,8 +69,8 @@ impl Compactions {
             state.mvcc.compacted = compacted;
         }
         let is_write = |request: &Request| matches!(request, Request::Kv(_) | Request::Lease(_) | Request::Settings(_));
-        let is_chance = matches!(&entry.command, Command::Request(request, _) if is_write(request))
-            || matches!(entry.command, Command::Tick);
+        let is_chance = matches!(&entry.command, ModelCommand::Request(request, _) if is_write(request))
+            || matches!(entry.command, ModelCommand::Tick);
         if is_chance && state.settings.unswept.is_none() {
             self.check_age(timeline, entry).map_err(|what| violation(COMPACTS_IN_TIME, what))?;
             self.check_size(&state, entry).map_err(|what| violation(STAYS_NEAR_LIMIT, what))?;

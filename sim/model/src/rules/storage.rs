@@ -9,7 +9,7 @@ use crate::api::kv::Event;
 use crate::api::lease::LeaseRequest;
 use crate::api::{Rejection, Request};
 use crate::coverage::{Coverage, Goal};
-use crate::log::{Command, Entry, Observed};
+use crate::log::{Entry, ModelCommand, Observed};
 use crate::state::State;
 use crate::state::settings::BUDGET_VERSION;
 
@@ -47,8 +47,10 @@ pub(super) struct Storage {
 /// the write is rejected, the backlog is what it leaves. Otherwise it may have been none.
 pub(super) fn before(state: &mut State, entry: &Entry) {
     match entry.command {
-        Command::Request(_, Some(Rejection::NoSpace)) => state.settings.backlog_bytes = backlog_bytes(state, entry),
-        Command::Request(..) if state.settings.backlog_bytes > Some(0) && state.is_over_quota() => {
+        ModelCommand::Request(_, Some(Rejection::NoSpace)) => {
+            state.settings.backlog_bytes = backlog_bytes(state, entry)
+        }
+        ModelCommand::Request(..) if state.settings.backlog_bytes > Some(0) && state.is_over_quota() => {
             state.settings.backlog_bytes = Some(0);
         }
         _ => {}
@@ -135,7 +137,8 @@ fn count(previous: &Observed, entry: &Entry, events: &[&Event], coverage: &mut C
     let is_in_sweep = |event: &&&Event| previous.pending_deletes.iter().any(|(_, range)| range.contains(&event.key));
     let (puts, deletes): (Vec<&Event>, Vec<_>) = events.iter().filter(is_in_sweep).partition(|it| it.kv.is_some());
     let is_large = |rows| rows >= LARGE_EVENTS as u64;
-    let is_revocation = matches!(entry.command, Command::Request(Request::Lease(LeaseRequest::Revoke { .. }), None));
+    let is_revocation =
+        matches!(entry.command, ModelCommand::Request(Request::Lease(LeaseRequest::Revoke { .. }), None));
     coverage.add(PUTS_IN_SWEEP, puts.len() as u64);
     coverage.add(DELETES_IN_SWEEP, (!deletes.is_empty()).into());
     coverage.add(LARGE_DELETES, is_large(events.len() as u64).into());

@@ -3,15 +3,15 @@
 use bytes::Bytes;
 use model::api::auth::{Access, AuthRequest, Change, Permission};
 use model::api::{KeyRange, Rejection, Request};
-use model::log::Command;
+use model::log::ModelCommand;
 use quorate_kv::auth::{self, AuthAdminError, AuthCommand, AuthResponse, Password, RolePermission, UserRole};
 
 use crate::workload::passwords;
 
 /// `None` if no client sends such a command.
-pub(super) fn decode(command: AuthCommand, response: &Bytes) -> Option<Command> {
+pub(super) fn decode(command: AuthCommand, response: &Bytes) -> Option<ModelCommand> {
     let change = match command {
-        AuthCommand::Nothing(()) => return Some(Command::Nothing),
+        AuthCommand::Nothing(()) => return Some(ModelCommand::Nothing),
         AuthCommand::Require(is_enabled) => Change::Enable(is_enabled),
         AuthCommand::AddUser(Password { name, hash, secret: _ }) => Change::AddUser(name, passwords::decode(&hash)?),
         AuthCommand::DeleteUser(name) => Change::DeleteUser(name),
@@ -35,7 +35,7 @@ pub(super) fn decode(command: AuthCommand, response: &Bytes) -> Option<Command> 
         Ok(_) => None,
         Err(error) => Some(decode_error(error)?),
     };
-    Some(Command::Request(Request::Auth(AuthRequest::Change(change)), rejection))
+    Some(ModelCommand::Request(Request::Auth(AuthRequest::Change(change)), rejection))
 }
 
 fn decode_permission(permission: auth::Permission) -> Permission {

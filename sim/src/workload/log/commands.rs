@@ -4,24 +4,24 @@ use bytes::Bytes;
 use model::api::kv::KvRequest;
 use model::api::lease::LeaseRequest;
 use model::api::{Rejection, Request, settings};
-use model::log::Command;
+use model::log::ModelCommand;
 use quorate::Work;
 use quorate_kv::{KvCommand, KvError, KvResponse, Retention, Settings};
 
 use super::{cluster, kv};
 
 /// `None` if no client sends such a command.
-pub(super) fn decode(command: &Bytes, response: &Bytes) -> Option<Vec<Command>> {
+pub(super) fn decode(command: &Bytes, response: &Bytes) -> Option<Vec<ModelCommand>> {
     let command = KvCommand::decode(command).ok()?;
     let rejection = match KvResponse::decode_for(&command, response).ok()?.outcome {
         Ok(_) => None,
         // The node reads the member registry again, and retries.
-        Err(KvError::Outdated) => return Some(vec![Command::Nothing]),
+        Err(KvError::Outdated) => return Some(vec![ModelCommand::Nothing]),
         Err(error) => Some(rejection_of(error)?),
     };
-    let requested = |request: Request| vec![Command::Request(request, rejection)];
+    let requested = |request: Request| vec![ModelCommand::Request(request, rejection)];
     Some(match command {
-        KvCommand::Init { cluster } => vec![Command::Init { cluster }],
+        KvCommand::Init { cluster } => vec![ModelCommand::Init { cluster }],
         // Keys and transactions.
         KvCommand::Put(put) => requested(kv::put(put).into()),
         KvCommand::Delete { key, condition } => {
@@ -34,7 +34,7 @@ pub(super) fn decode(command: &Bytes, response: &Bytes) -> Option<Vec<Command>> 
         KvCommand::LeaseGrant { id, ttl_s } => requested(Request::Lease(LeaseRequest::Grant { id, ttl_s })),
         KvCommand::LeaseRevoke { id } => requested(Request::Lease(LeaseRequest::Revoke { id })),
         // It records the idempotency key of a request for a lock.
-        KvCommand::LeaseRenew { ids } if ids.is_empty() => vec![Command::Nothing],
+        KvCommand::LeaseRenew { ids } if ids.is_empty() => vec![ModelCommand::Nothing],
         KvCommand::LeaseRenew { ids } => {
             ids.into_iter().flat_map(|id| requested(Request::Lease(LeaseRequest::Renew { id }))).collect()
         }
@@ -49,9 +49,9 @@ pub(super) fn decode(command: &Bytes, response: &Bytes) -> Option<Vec<Command>> 
             requested(Request::Settings(settings::Retention { keep_seconds: seconds, keep_bytes: bytes }.into()))
         }
         // All nodes of a run have the same flags, so the model's limits must stay as they are.
-        KvCommand::RecordFlags(_) => vec![Command::Nothing],
-        KvCommand::SetMembers(registry) => vec![Command::SetMembers(cluster::registry(registry)?)],
-        KvCommand::RecordBackup(_) | KvCommand::AddUsage { .. } => vec![Command::Nothing],
+        KvCommand::RecordFlags(_) => vec![ModelCommand::Nothing],
+        KvCommand::SetMembers(registry) => vec![ModelCommand::SetMembers(cluster::registry(registry)?)],
+        KvCommand::RecordBackup(_) | KvCommand::AddUsage { .. } => vec![ModelCommand::Nothing],
         _ => return None,
     })
 }

@@ -13,7 +13,7 @@ mod wrappers;
 
 use std::collections::BTreeMap;
 
-use model::log::{Command, Entry};
+use model::log::{Entry, ModelCommand};
 use quorate_check::history::Violation;
 use quorate_check::log_order::{FOLLOWS, NO_PHANTOM};
 use quorate_core::{Context, StateMachine};
@@ -50,7 +50,7 @@ pub(super) fn decode(log: &RunLog, restored: Option<u64>) -> Result<Vec<Entry>, 
             })?,
             None => {
                 Kv.on_deadline(&context, &mut state);
-                vec![Command::Tick]
+                vec![ModelCommand::Tick]
             }
         };
         let observed = observe::observe(&state, committed.is_none());
@@ -61,7 +61,7 @@ pub(super) fn decode(log: &RunLog, restored: Option<u64>) -> Result<Vec<Entry>, 
     if let Some(index) = restored {
         let count = entries.partition_point(|entry| entry.index <= index);
         let last = entries[..count].last().cloned().unwrap_or_default();
-        entries.insert(count, Entry { index, command: Command::Restore, ..last });
+        entries.insert(count, Entry { index, command: ModelCommand::Restore, ..last });
     }
     Ok(entries)
 }

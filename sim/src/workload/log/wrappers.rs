@@ -1,16 +1,16 @@
 //! Removes what wraps a command in the log: its caller, and its idempotency key. The rules for calls check both.
 
 use bytes::Bytes;
-use model::log::Command;
+use model::log::ModelCommand;
 use quorate_kv::auth::{AuthCommand, Caller, PermissionError};
 use quorate_kv::{IdempotentCommand, IdempotentResponse};
 
 use super::{auth, commands};
 
 /// `None` if no client sends such a command.
-pub(super) fn decode(command: &Bytes, response: &Bytes) -> Option<Vec<Command>> {
+pub(super) fn decode(command: &Bytes, response: &Bytes) -> Option<Vec<ModelCommand>> {
     if PermissionError::from_response(response).is_some() {
-        return Some(vec![Command::Nothing]);
+        return Some(vec![ModelCommand::Nothing]);
     }
     let (_, command) = Caller::of(command).ok()?;
     if let Ok(command) = AuthCommand::from_command(&command) {
@@ -23,7 +23,7 @@ pub(super) fn decode(command: &Bytes, response: &Bytes) -> Option<Vec<Command>> 
     match IdempotentResponse::from_response(response).ok()? {
         IdempotentResponse::First(response) => commands::decode(&write, &response),
         IdempotentResponse::Repeated(_) | IdempotentResponse::Reused(()) | IdempotentResponse::Full(()) => {
-            Some(vec![Command::Nothing])
+            Some(vec![ModelCommand::Nothing])
         }
     }
 }

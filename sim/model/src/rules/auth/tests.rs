@@ -114,7 +114,7 @@ fn a_replayed_write_keeps_a_token_alive() {
         call.idempotency_key = Some("k".into());
     }
     run.wait(Duration::from_secs(250));
-    run.append(crate::log::Command::Nothing);
+    run.append(crate::log::ModelCommand::Nothing);
     run.call(get("a"));
     for call in &mut run.calls[first..] {
         call.credential = Credential::Token("t".into());

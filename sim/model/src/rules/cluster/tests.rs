@@ -5,7 +5,7 @@ use super::*;
 use crate::api::Response;
 use crate::api::cluster::ClusterRequest::*;
 use crate::api::cluster::{Alarm, AlarmKind, Node, Probe, ProbeResult, member_id};
-use crate::log::Command;
+use crate::log::ModelCommand;
 use crate::raft::Configuration;
 use crate::state::cluster::Surroundings;
 use crate::testing::{TestRun, put};
@@ -43,7 +43,7 @@ fn commit(run: &mut TestRun, request: &ClusterRequest) -> ClusterResponse {
     let (response, next) =
         run.state.cluster.execute(Surroundings { nodes, learners_max: 1, new_id: 7 }, request).unwrap();
     run.state.cluster = next.clone();
-    run.append(Command::SetMembers(next));
+    run.append(ModelCommand::SetMembers(next));
     response
 }
 

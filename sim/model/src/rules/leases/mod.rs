@@ -16,7 +16,7 @@ use crate::api::lease::{LeaseRequest, LeaseResponse, LeaseStatus};
 use crate::api::{Request, Response};
 use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal};
-use crate::log::{Command, Entry};
+use crate::log::{Entry, ModelCommand};
 use crate::state::State;
 use crate::timeline::Step;
 
@@ -44,8 +44,8 @@ pub(super) const GOALS: &[Goal] = &[RENEWED, FOUND_EXPIRED, BATCHED, EXPIRED, EX
 /// The lease that an entry grants; 0 for none.
 pub(super) fn granted_by(entry: &Entry) -> i64 {
     match &entry.command {
-        Command::Request(Request::Lease(LeaseRequest::Grant { id, .. }), _) => *id,
-        Command::Request(Request::Kv(KvRequest::Set(set)), _) if set.ttl_s != 0 => set.lease,
+        ModelCommand::Request(Request::Lease(LeaseRequest::Grant { id, .. }), _) => *id,
+        ModelCommand::Request(Request::Kv(KvRequest::Set(set)), _) if set.ttl_s != 0 => set.lease,
         _ => 0,
     }
 }

@@ -20,7 +20,7 @@ fn a_tick_revokes_exactly_the_expired_leases() {
     {
         let mut run = with_leases();
         run.wait(SECOND);
-        run.append(Command::Tick).observed.leases = left;
+        run.append(ModelCommand::Tick).observed.leases = left;
         assert_eq!(run.violated(), violated);
     }
 }
