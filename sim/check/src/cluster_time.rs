@@ -13,9 +13,9 @@ use std::time::Duration;
 use crate::history::Violation;
 
 /// A lease never expires early.
-pub const NEVER_FAST: &str = "the cluster's time runs no faster than clocks do";
+pub const NEVER_FAST: &str = "cluster time advances no faster than real time";
 /// An expired lease stays expired.
-pub const NEVER_BACK: &str = "the cluster's time never goes back";
+pub const NEVER_BACK: &str = "cluster time is monotonic";
 
 /// An acknowledged write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

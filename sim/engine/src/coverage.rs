@@ -13,7 +13,7 @@ pub const SEEDS_MIN_FOR_POINTS: u64 = 2_000;
 
 /// Each target, and its minimum count per thousand seeds.
 const REACHED: [(&str, u64); 58] = [
-    ("cores that served alone", 250),
+    ("healthy quorums that served alone", 250),
     ("outsiders as they were", 12),
     ("outsiders dead", 12),
     ("outsiders off", 12),
@@ -22,12 +22,12 @@ const REACHED: [(&str, u64); 58] = [
     ("outsiders deaf", 60),
     ("outsiders mute", 12),
     ("outsiders behind a firewall", 30),
-    ("nodes that no leader reaches and that say so", 60),
+    ("leaderless nodes that reported not ready", 60),
     ("outsiders with a slow disk", 12),
     ("outsiders with a full disk", 12),
     ("crashes while a snapshot was received or installed", 10),
-    ("machines that got another address", 50),
-    ("machines that kept their name at another address", 10),
+    ("address changes", 50),
+    ("address changes under the same host name", 10),
     ("logs compared at the end", 2_500),
     ("runs with 3 nodes", 300),
     ("runs with 5 nodes", 200),
@@ -36,40 +36,40 @@ const REACHED: [(&str, u64); 58] = [
     ("snapshots installed", 20),
     ("snapshots installed under load", 10),
     ("purges", 500),
-    ("nodes that knew of a follower that could not keep up", 100),
+    ("nodes that reported a slow follower", 100),
     ("torn tails at boot", 25),
-    ("torn tails cut", 10),
-    ("logs that got shorter", 100),
+    ("torn tails truncated", 10),
+    ("log truncations", 100),
     ("forwarded writes", 10_000),
     ("nodes that stopped because their disk failed", 200),
-    ("nodes that came back after their disk had failed", 200),
-    ("damaged nodes that refused to start", 50),
-    ("damage that was not allowed", 50),
-    ("disks that were full for a while", 50),
-    ("full disks that reserve nothing", 10),
+    ("restarts after a disk failure", 200),
+    ("starts that failed on corruption", 50),
+    ("corruptions skipped by the fault model", 50),
+    ("temporarily full disks", 50),
+    ("full disks without preallocation", 10),
     ("nodes that recovered from a full disk", 40),
-    ("writes refused for a full disk", 150),
-    ("nodes that stopped because their store was damaged", 1),
-    ("nodes that came back after their store was found damaged", 1),
+    ("writes rejected for a full disk", 150),
+    ("nodes that stopped on store corruption", 1),
+    ("restarts after store corruption", 1),
     ("stores rebuilt", 60),
     ("nodes wiped", 25),
-    ("wiped nodes that stayed out", 15),
-    ("first nodes without a list that lost their disks", 10),
+    ("wiped nodes that did not participate", 15),
+    ("wiped first nodes without an initial cluster list", 10),
     ("operations of clients that crashed", 500),
-    ("writes that clients sent again", 800),
+    ("writes retried by clients", 800),
     ("runs with a quiet second", 400),
-    ("clusters bootstrapped by a part of the list", 25),
+    ("clusters bootstrapped by a subset of the initial members", 25),
     ("joint configurations", 300),
     ("machines that joined with an empty disk", 150),
-    ("nodes that were stopped in good order", 100),
-    ("leaderships handed over on request", 40),
-    ("leaders that were missed at once", 100),
+    ("graceful shutdowns", 100),
+    ("requested leadership transfers", 40),
+    ("leader failures detected immediately", 100),
     ("removed nodes that stopped", 8),
-    ("new versions that replicas went over to", 500),
+    ("machine version upgrades", 500),
     ("runs in memory", 40),
-    ("runs of maintenance", 20),
+    ("maintenance runs", 20),
     ("slow commands among many writers", 8),
-    ("memories lost", 100),
+    ("in-memory states lost", 100),
     ("ticks", 2_000),
 ];
 
@@ -82,7 +82,7 @@ const DISKS: [(&str, u64); 10] = [
     ("directory entries lost", 100),
     ("failed syncs", 200),
     ("failed writes", 200),
-    ("operations refused for want of space", 200),
+    ("operations rejected for lack of space", 200),
     ("lost writes", 15),
     ("misdirected writes", 8),
 ];
@@ -90,7 +90,7 @@ const DISKS: [(&str, u64); 10] = [
 /// The targets for the network.
 const NET: [(&str, u64); 5] = [
     ("connects that hung", 4_000),
-    ("look-ups that failed", 500),
+    ("failed DNS lookups", 500),
     ("half-open connections", 10_000),
     ("connections stranded", 1_000),
     ("late bytes of old connections", 10_000),
@@ -110,7 +110,9 @@ pub fn missing(seeds: u64, stats: &Stats, own: &[(&str, u64)]) -> Vec<String> {
         }
     };
     let due = |of_a_thousand: u64| of_a_thousand * seeds / 1_000;
-    let mut own = BTreeMap::from_iter(own.iter().copied());
+    #[allow(deprecated)]
+    let own = own.iter().map(|(what, least)| (crate::compat::counters::current_name(what), *least));
+    let mut own = BTreeMap::from_iter(own);
     for (counts, general) in [(&stats.reached, &REACHED[..]), (&stats.disk, &DISKS), (&stats.net, &NET)] {
         for (what, least) in general {
             require(counts, what, due(own.remove(what).unwrap_or(*least)));
@@ -161,6 +163,13 @@ mod tests {
         let own = |least| [("purges", 0), ("connections stranded", least)];
         assert_eq!(missing(2_000, &stats, &own(3)), Vec::<String>::new());
         assert_eq!(missing(2_000, &stats, &own(4)), ["connections stranded: 6 times, expected at least 8"]);
+    }
+
+    #[test]
+    fn released_name_overrides_general_minimum() {
+        let mut stats = full();
+        stats.reached.remove("log truncations");
+        assert_eq!(missing(2_000, &stats, &[("logs that got shorter", 0)]), Vec::<String>::new());
     }
 
     #[test]

@@ -22,12 +22,12 @@ pub(crate) fn check<S: Subject>(plan: &RunPlan, history: &OpHistory<S>) -> Resul
     };
     let found = match plan.maintenance() {
         Some(Maintenance::OneByOne) => {
-            let text = "the client never learned what became of this write, although nothing went wrong";
+            let text = "the outcome of this write is unknown, although there was no fault";
             first(OpStatus::Unknown, 0).map(|index| (ALL_WRITES_COMPLETE, text, index))
         }
         Some(Maintenance::OneMissing { from_ms }) => {
             let from_ns = from_ms * 1_000_000;
-            let text = "this was refused, although a quorum was there all the time, and nothing went wrong";
+            let text = "this request was rejected, although a quorum was available and there was no fault";
             let rejected = first(OpStatus::NotApplied, from_ns).or_else(|| first(OpStatus::Unknown, from_ns));
             rejected.map(|index| (SERVES_WITH_A_QUORUM, text, index))
         }

@@ -128,9 +128,9 @@ impl Identities {
         let mut state = self.lock();
         let owner = *state.owners.entry(id).or_insert(own);
         let before = *state.ids.entry(machine).or_insert(id);
-        let describe = |generation: u64| format!("n{machine} in its life {}", (generation >> GENERATION_SHIFT) + 1);
+        let describe = |generation: u64| format!("n{machine} in incarnation {}", (generation >> GENERATION_SHIFT) + 1);
         if owner != own {
-            let other = format!("n{} in its life {}", machine_of(owner), (owner >> GENERATION_SHIFT) + 1);
+            let other = format!("n{} in incarnation {}", machine_of(owner), (owner >> GENERATION_SHIFT) + 1);
             return Err(format!("{id:016x} is the id of {}, and was that of {other}", describe(own)));
         }
         if before != id {

@@ -63,10 +63,10 @@ const FINE_POLL_INTERVAL: Duration = Duration::from_millis(7);
 fn viable_core(cluster: &SimCluster, plan: &RunPlan) -> Result<Core, &'static str> {
     let fault_model = &cluster.fault_model;
     if cluster.has_removals() {
-        return Err("cores while the membership was being changed");
+        return Err("healthy quorums skipped during a membership change");
     }
     if cluster.has_force_flag() {
-        return Err("cores whose outsiders may go on alone");
+        return Err("healthy quorums skipped for a force flag");
     }
     let has_cluster = |node: u32| has_cluster(cluster.members[node as usize - 1].machine.drive());
     let is_member = |node: u32| fault_model.identities().is_voter(node) || !fault_model.is_wiped(node);
@@ -77,7 +77,7 @@ fn viable_core(cluster: &SimCluster, plan: &RunPlan) -> Result<Core, &'static st
             continue;
         }
         let substitute = core.outsiders.iter_mut().find(|(node, _)| is_intact(*node));
-        let (node, _) = substitute.ok_or("cores that would have had a damaged member")?;
+        let (node, _) = substitute.ok_or("healthy quorums skipped for a corrupt member")?;
         std::mem::swap(node, member);
     }
     let is_bootstrapped = if plan.setup.memory {
@@ -86,17 +86,17 @@ fn viable_core(cluster: &SimCluster, plan: &RunPlan) -> Result<Core, &'static st
         core.members.iter().all(|node| has_cluster(*node))
     };
     if !is_bootstrapped {
-        return Err("cores that were not bootstrapped");
+        return Err("healthy quorums skipped before bootstrap");
     }
     // A plan whose core is a minority must fail.
     let is_majority = core.members.len() as u32 > plan.nodes / 2;
     if is_majority && !fault_model.identities().are_a_quorum(&core.members) {
-        return Err("cores that were no quorum of the members");
+        return Err("healthy quorums skipped for too few voters");
     }
     if plan.setup.memory
         && core.outsiders.iter().any(|(_, fault)| matches!(fault, PermanentFault::Dead | PermanentFault::Off))
     {
-        Err("cores whose outsiders would have lost their memory")
+        Err("healthy quorums skipped for in-memory peers")
     } else {
         Ok(core)
     }
@@ -149,7 +149,7 @@ pub async fn check_core<S: Subject>(
         let check = LivenessCheck::new(CORE_LIVENESS, &core.members, within);
         let members = &core.members;
         if let Err(Violation { property, explanation, .. }) = check.await_service(cluster, client).await {
-            let why = format!("{explanation}; the core is {members:?}, and the others {:?}", core.outsiders);
+            let why = format!("{explanation}; the healthy quorum is {members:?}, and the others {:?}", core.outsiders);
             return Err(Violation::new(property, why, []));
         }
         SimRuntime::sleep(Duration::from_millis(2 * 10 * plan.setup.heartbeat_ms)).await;
@@ -171,21 +171,21 @@ pub async fn check_core<S: Subject>(
             && !has_found_corruption
             && !member.must_stop()
         {
-            let why = format!("n{node} says that it is not alive while no leader reaches it: {why}");
+            let why = format!("n{node} fails its liveness probe while no leader reaches it: {why}");
             return Err(Violation::new(ALIVE, why, []));
         }
         match health.ready {
             Ok(()) => {
                 let why = format!(
-                    "n{node} says that it is ready, although no leader reaches it; the core is {:?}",
+                    "n{node} reports ready, although no leader reaches it; the healthy quorum is {:?}",
                     core.members
                 );
                 return Err(Violation::new(READINESS, why, []));
             }
-            Err(_) => monitor.reached("nodes that no leader reaches and that say so"),
+            Err(_) => monitor.reached("leaderless nodes that reported not ready"),
         }
     }
-    monitor.reached("cores that served alone");
+    monitor.reached("healthy quorums that served alone");
     for (_, fault) in &core.outsiders {
         monitor.reached(fault.class());
     }
@@ -354,7 +354,9 @@ async fn check_stable_leader(cluster: &mut SimCluster, plan: &RunPlan, nodes: &[
             return Ok(());
         }
         if check.is_expired() {
-            return Err(check.timed_out(&format!("no leader stays: the terms were {before:?}, and are {terms:?}")));
+            return Err(
+                check.timed_out(&format!("leadership is unstable: the terms were {before:?}, and are {terms:?}"))
+            );
         }
     }
 }
@@ -416,7 +418,7 @@ impl<'a> LivenessCheck<'a> {
     }
 
     fn timed_out(&self, what: &str) -> Violation {
-        Violation::new(self.property, format!("{:?} after the healing: {what}", self.within), [])
+        Violation::new(self.property, format!("{:?} after healing: {what}", self.within), [])
     }
 
     fn processes(&self, cluster: &SimCluster) -> Vec<ProcessHandle> {
@@ -494,9 +496,7 @@ impl<'a> LivenessCheck<'a> {
                 return Ok(());
             }
             if self.is_expired() {
-                return Err(
-                    self.timed_out(&format!("n{} serves, but says that it is not ready: {health:?}", process.0.node()))
-                );
+                return Err(self.timed_out(&format!("n{} serves, but reports not ready: {health:?}", process.0.node())));
             }
             SimRuntime::sleep(POLL_INTERVAL).await;
         }

@@ -111,8 +111,7 @@ impl MemberRemoval {
                 // A member that has lost its disk is replaced by the new one of its machine, without an operator.
                 let is_there = identities.current_id(index as u32 + 1) == Some(member);
                 if was_member && is_there && !is_in_flight && !identities.is_member(member) {
-                    let text =
-                        format!("n{} is no member any more, and the operator was told \"not applied\"", index + 1);
+                    let text = format!("n{} was removed, but the response was \"not applied\"", index + 1);
                     monitor.report(Violation::new(FAILED_REMOVAL_INVISIBLE, text, []));
                 }
             }

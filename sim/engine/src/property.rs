@@ -12,29 +12,28 @@ pub use crate::compat::property::*;
 pub const NO_PANIC: &str = "no panic";
 
 /// A node that recovered from any crash must start, and run until it is stopped.
-pub const NO_SPONTANEOUS_STOP: &str =
-    "a node starts after any crash, and refuses or stops by itself only for a fault of its own disk";
+pub const NO_SPONTANEOUS_STOP: &str = "a node recovers from any crash, and exits only on a fault of its own disk";
 
 /// After healing, every node serves and catches up in bounded time.
 pub const LIVENESS: &str = "liveness after healing";
 
 /// A healthy quorum serves in bounded time, whatever the faults of the other nodes.
-pub const CORE_LIVENESS: &str = "liveness of a core";
+pub const CORE_LIVENESS: &str = "liveness of a healthy quorum";
 
 /// Replicas compare their applied states. An operator must replace one of two that differ.
-pub const REPLICAS_AGREE: &str = "no node finds that another has a different state";
+pub const REPLICAS_AGREE: &str = "no node detects replica divergence";
 
 /// Elections disrupt clients, so none happens without a cause.
-pub const STEADY: &str = "a leader stays while nothing is wrong";
+pub const STEADY: &str = "leadership is stable without faults";
 
 /// A graceful stop finishes the requests in flight, and a leadership transfer completes the old leader's writes.
-pub const ALL_WRITES_COMPLETE: &str = "while nothing goes wrong, every write is answered";
+pub const ALL_WRITES_COMPLETE: &str = "every write has a definite outcome without faults";
 
 /// Missing or stopped nodes do not matter as long as the others are a quorum.
-pub const SERVES_WITH_A_QUORUM: &str = "a quorum that is there serves";
+pub const SERVES_WITH_A_QUORUM: &str = "an available quorum serves requests";
 
 /// As for writes: an operator who gets "not applied" may remove another member instead.
-pub const FAILED_REMOVAL_INVISIBLE: &str = "a change of members that was not applied is not visible";
+pub const FAILED_REMOVAL_INVISIBLE: &str = "a membership change reported as not applied is never visible";
 
 /// A node that installs many snapshots must not fill its disk with its old stores.
 pub const DELETES_OLD_STORES: &str = "a node deletes the store that it replaced";
@@ -42,47 +41,47 @@ pub const DELETES_OLD_STORES: &str = "a node deletes the store that it replaced"
 pub const STORE_COUNTS_ITS_ROWS: &str = "a store's counts and live bytes match its rows";
 
 /// A follower that is slow, or gone, must not fill the disks of the others.
-pub const LOGS_ARE_CUT: &str = "a log that is too long is cut, whoever needs its entries";
+pub const LOGS_ARE_CUT: &str = "the log is compacted at its limit, even if a follower lags";
 
 /// A service manager kills a process that does not stop in time, which is not a graceful stop.
-pub const STOPS_IN_TIME: &str = "while nothing goes wrong, a node stops in time";
+pub const STOPS_IN_TIME: &str = "a graceful shutdown completes in time without faults";
 
 /// Anything with a time limit expires without a client request.
 pub const DEADLINES_COME: &str = "a state machine is called soon after its deadline";
 
 /// A service manager restarts a node that fails its liveness probe, which does not help one that waits for peers.
-pub const ALIVE: &str = "a node that works is alive";
+pub const ALIVE: &str = "a running node passes its liveness probe";
 
 /// Readiness probes are accurate: a node that serves is ready, and a node that no leader reaches is not.
-pub const READINESS: &str = "a node is ready while it is led";
+pub const READINESS: &str = "a node is ready if and only if it has a leader";
 
 /// After a write or a sync failed, the data cannot be trusted any more (Rebello et al., "Can Applications Recover from
 /// fsync Failures?", ATC 2020).
 pub const STOPS_WHEN_DISK_FAILS: &str = "a node whose write or sync failed stops";
 
 /// Durable data is never lost silently: corruption is detected before the data is used.
-pub const CORRUPTION_IS_DETECTED: &str = "damage to durable data is found, named, and not used";
+pub const CORRUPTION_IS_DETECTED: &str = "corruption is detected and reported before the data is used";
 
 /// A store is intact after any crash: a node rebuilds it only if it was corrupted.
-pub const KEEPS_WHOLE_STORES: &str = "a node gives up its store only when it is damaged";
+pub const KEEPS_WHOLE_STORES: &str = "a node discards its store only if it is corrupt";
 
 /// Neither a stale disk snapshot nor a running copy of a disk causes the loss of an acknowledged write.
-pub const COPIES_ARE_REJECTED: &str = "a node whose disk was restored or copied is refused, and stops";
+pub const COPIES_ARE_REJECTED: &str = "a node whose disk was restored or copied is rejected, and stops";
 
 /// Votes and log entries are promises of one identity (Raft §5.1, §6). Two nodes with one identity, or a node that
 /// returns without them, can form a second majority.
-pub const ONE_IDENTITY: &str = "a node id is of one node, permanently";
+pub const ONE_IDENTITY: &str = "node ids are unique and stable";
 
 /// A node that lost its data has forgotten its votes and its log (openraft's FAQ on reusing a node id; Raft §5.1): it
 /// takes part under a new id, and only once a membership of the others names it.
-pub const WIPED_STAYS_OUT: &str = "a node that lost what it kept stays out until a membership names it";
+pub const WIPED_STAYS_OUT: &str = "a wiped node does not participate until it is admitted again";
 
 /// The only members are the initial ones, those that operators add, and those that join with the right token.
-pub const NO_INTRUDERS: &str = "nobody becomes a member whom nobody has ordered";
+pub const NO_INTRUDERS: &str = "only authorized nodes become members";
 
 /// A survivor forces a new cluster only if an operator requests it and a majority of the old one has been unreachable
 /// for about 10 s.
-pub const NO_FORCED_SPLIT: &str = "no node goes on alone while a majority of its cluster is there";
+pub const NO_FORCED_SPLIT: &str = "no node forces a new cluster while a majority is reachable";
 
 /// All later commands wait for the one that is being applied.
 pub const COMMAND_IS_BOUNDED: &str = "a command stays within its work limit";

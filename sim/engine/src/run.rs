@@ -305,13 +305,13 @@ async fn execute<S: Subject>(
     stats.reached.insert("runs with a quiet second", u64::from(plan.quiet_ms() >= 1_000));
     stats.reached.insert("runs in which a node found corruption after the recovery", has_late_failure.into());
     stats.reached.insert("runs in memory", u64::from(plan.setup.memory));
-    stats.reached.insert("runs of maintenance", u64::from(plan.maintenance().is_some()));
+    stats.reached.insert("maintenance runs", u64::from(plan.maintenance().is_some()));
     let by_a_part = cluster
         .fault_model
         .identities()
         .initial_members()
         .is_some_and(|initial_members| initial_members < plan.nodes as usize && !plan.setup.others_join);
-    stats.reached.insert("clusters bootstrapped by a part of the list", by_a_part.into());
+    stats.reached.insert("clusters bootstrapped by a subset of the initial members", by_a_part.into());
     stats.reached.extend(cluster.fault_model.counts());
     stats.reached.extend(result.reached);
     stats.reached.insert("ticks", log.applied.ticks.len() as u64);
@@ -384,9 +384,9 @@ fn reached<S: Subject>(stats: &MonitorStats, journal: &ClientJournal<S>, nodes: 
         ("runs with 3 nodes", u64::from(nodes == 3)),
         ("runs with 5 nodes", u64::from(nodes == 5)),
         ("forwarded writes", journal.forwarded()),
-        ("writes refused for a full disk", journal.rejected()),
+        ("writes rejected for a full disk", journal.rejected()),
         ("operations of clients that crashed", journal.crashed()),
-        ("writes that clients sent again", journal.retried()),
+        ("writes retried by clients", journal.retried()),
     ]);
     reached.extend(stats.counts());
     reached
@@ -406,8 +406,8 @@ fn add_disk(sum: &mut BTreeMap<&'static str, u64>, c: &DiskCounters) {
         ("stalls", c.stalls),
         ("failed syncs", c.failed_syncs),
         ("failed writes", c.failed_writes),
-        ("operations refused for want of space", c.refused_for_space),
-        ("damaged bytes", c.damaged_bytes),
+        ("operations rejected for lack of space", c.refused_for_space),
+        ("corrupted bytes", c.damaged_bytes),
         ("lost writes", c.lost_writes),
         ("misdirected writes", c.misdirected_writes),
     ] {
@@ -417,8 +417,8 @@ fn add_disk(sum: &mut BTreeMap<&'static str, u64>, c: &DiskCounters) {
 
 fn add_net(sum: &mut BTreeMap<&'static str, u64>, c: &NetCounters) {
     for (what, count) in [
-        ("look-ups", c.look_ups),
-        ("look-ups that failed", c.look_ups_failed),
+        ("DNS lookups", c.look_ups),
+        ("failed DNS lookups", c.look_ups_failed),
         ("connects", c.connects),
         ("connects refused", c.refused),
         ("connects that hung", c.connects_hung),

@@ -19,7 +19,7 @@ use crate::platform::{FileClass, OperationKind, SimRuntime, Trap, TrapKind, glob
 use crate::subject::{OpStatus, Subject};
 
 /// The property that a run violates if a step fails or times out.
-pub const AS_WRITTEN: &str = "a scenario goes as it is written";
+pub const AS_WRITTEN: &str = "every step of a scenario succeeds";
 
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -245,10 +245,7 @@ impl<S: Subject> ScenarioRunner<'_, S> {
         self.cluster.poll_removals(global_now());
         if global_now() > self.deadline_ns {
             let leader = self.cluster.leader().map(|index| index + 1);
-            return Err(format!(
-                "not within {STEP_TIMEOUT:?}; leader: {leader:?}, ended by themselves: {:?}",
-                self.exits
-            ));
+            return Err(format!("not within {STEP_TIMEOUT:?}; leader: {leader:?}, exited: {:?}", self.exits));
         }
         Ok(())
     }
@@ -259,7 +256,7 @@ impl<S: Subject> ScenarioRunner<'_, S> {
 
     fn start(&mut self, node: u32) -> Result<(), String> {
         if self.member(node).machine.is_running() {
-            return Err("it runs already".to_owned());
+            return Err("the node is already running".to_owned());
         }
         self.exits.remove(&node);
         self.cluster.boot(index(node));
@@ -267,7 +264,7 @@ impl<S: Subject> ScenarioRunner<'_, S> {
     }
 
     async fn stop(&mut self, node: u32) -> Result<(), String> {
-        self.cluster.request_stop(index(node)).ok_or("it is not up")?;
+        self.cluster.request_stop(index(node)).ok_or("the node is not running")?;
         while !self.member(node).has_stopped() {
             self.wait().await?;
         }
@@ -324,13 +321,13 @@ fn index(node: u32) -> usize {
 }
 
 fn allowed(is_allowed: bool) -> Result<(), String> {
-    if is_allowed { Ok(()) } else { Err("the rules for damage do not allow it".to_owned()) }
+    if is_allowed { Ok(()) } else { Err("the fault model does not allow this corruption".to_owned()) }
 }
 
 fn failed(succeeded: Option<bool>) -> Result<(), &'static str> {
     match succeeded {
         Some(false) => Ok(()),
         Some(true) => Err("it succeeded"),
-        None => Err("the node could not be asked"),
+        None => Err("the node is unreachable"),
     }
 }

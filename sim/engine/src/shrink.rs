@@ -517,10 +517,10 @@ mod tests {
         let class = |property, text: &str| class(&Violation::new(property, text.to_owned(), []));
         let stop = |text| class(NO_SPONTANEOUS_STOP, text);
         assert_eq!(
-            stop("n1 stopped by itself: log-0000000000000001.seg: bad"),
-            stop("n3 stopped by itself: log-000000000000000a.seg: bad")
+            stop("n1 exited unexpectedly: log-0000000000000001.seg: bad"),
+            stop("n3 exited unexpectedly: log-000000000000000a.seg: bad")
         );
-        assert_ne!(stop("n1 stopped by itself: it was removed"), stop("n1 refuses to start: damaged"));
+        assert_ne!(stop("n1 exited unexpectedly: it was removed"), stop("n1 refuses to start: damaged"));
         assert_ne!(class(NO_PANIC, "a"), class(NO_PANIC, "b"));
         assert_eq!(class(PROPERTY, "a"), class(PROPERTY, "b"));
     }

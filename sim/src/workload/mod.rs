@@ -45,7 +45,7 @@ use self::tasks::{Draw, Memory};
 pub fn goals() -> Vec<Goal> {
     let own = [
         // Fewer than the general minimum, which is for clients that only put: these write fewer bytes.
-        ("nodes that knew of a follower that could not keep up", 50),
+        ("nodes that reported a slow follower", 50),
         ("upgrades from a release that ended during the faults", 35),
         ("upgrades from a release that ended after the faults", 12),
     ];

@@ -29,7 +29,11 @@ fn quorum_serves_under_any_permanent_fault_of_the_minority() {
         for (nodes, members) in [(3, [1, 2].as_slice()), (3, &[2, 3]), (3, &[1, 3]), (5, &[1, 3, 5])] {
             let report = run(&plan(nodes, members, fault), 0);
             assert_eq!(report.violation, None, "{fault:?}, {members:?} of {nodes}");
-            assert_eq!(report.stats.reached.get("cores that served alone"), Some(&1), "{fault:?}, {members:?}");
+            assert_eq!(
+                report.stats.reached.get("healthy quorums that served alone"),
+                Some(&1),
+                "{fault:?}, {members:?}"
+            );
         }
     }
 }

@@ -161,7 +161,7 @@ fn a_node_with_a_corrupt_identity_does_not_start() {
         Damage(1, Identity);
         Start(1);
         Until(1, StaysOut);
-        Counted("damaged nodes that refused to start", 1);
+        Counted("starts that failed on corruption", 1);
         Write(2, 5);
     }
 }
@@ -235,7 +235,7 @@ fn a_failed_scenario_step_is_reported() {
     for (steps, expected) in [
         (&[Kill(3), Until(3, Leads)][..], "step 2, Until(3, Leads): not within"),
         (&[WriteFails(2)], "it succeeded"),
-        (&[Wipe(2), Wipe(3)], "step 2, Wipe(3): the rules for damage do not allow it"),
+        (&[Wipe(2), Wipe(3)], "step 2, Wipe(3): the fault model does not allow this corruption"),
         (&[Counted("stores rebuilt", 1)], "the counts are"),
     ] {
         let violation = play(0, 3, steps).violation.expect(expected);

@@ -7,9 +7,9 @@ use super::{Call, CallResult, Log, LogPosition, Model, Request};
 use crate::history::Violation;
 
 /// The replicas respond to a command as the model does.
-pub const FOLLOWS: &str = "responses follow from the log before them";
+pub const FOLLOWS: &str = "responses match a sequential replay of the log";
 /// A read returns the model's state at its log position.
-pub const READS_FOLLOW: &str = "reads see the state at their place in the log";
+pub const READS_FOLLOW: &str = "reads see the state at their log index";
 
 /// Replays the log, interleaved with `ticks`, on the model. Compares the responses of all commands and of the `calls`'
 /// reads.

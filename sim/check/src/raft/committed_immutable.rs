@@ -26,7 +26,7 @@ impl CommittedImmutable {
             return Ok(());
         };
         let explanation = if *other == term {
-            format!("entry {term}.{index} that {at} applied is not that of {before}")
+            format!("entry {term}.{index} that {at} applied differs from that of {before}")
         } else {
             format!("index {index} was applied with term {term} ({at}) and {other} ({before})")
         };

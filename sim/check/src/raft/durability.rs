@@ -4,7 +4,7 @@ use super::{At, violation};
 use crate::history::Violation;
 
 /// An entry that one node has applied, and so may have acknowledged, is eventually applied by all nodes.
-pub const APPLIED_STAYS: &str = "what was applied once stays applied";
+pub const APPLIED_STAYS: &str = "applied entries are never lost";
 
 /// Once a cluster is quiescent, every node has applied every entry that any node ever applied.
 #[derive(Clone, Debug, Default)]
@@ -33,7 +33,7 @@ impl AppliedStays {
         match self.furthest {
             Some((furthest, before)) if applied < Some(furthest) => violation(
                 APPLIED_STAYS,
-                format!("at rest {at} has applied {applied:?}, and {before} had applied index {furthest}"),
+                format!("finally {at} has applied {applied:?}, and {before} had applied index {furthest}"),
             ),
             _ => Ok(()),
         }

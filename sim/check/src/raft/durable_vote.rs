@@ -6,7 +6,7 @@ use super::{At, violation};
 use crate::history::Violation;
 
 /// A node persists its term and vote before sending them to another node.
-pub const DURABLE_VOTE: &str = "votes are durable before they are told";
+pub const DURABLE_VOTE: &str = "votes are durable before they are sent";
 
 /// Current term and vote are on stable storage before a server responds to any request (Raft §5.2 and figure 2,
 /// "persistent state on all servers").

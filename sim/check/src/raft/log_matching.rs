@@ -31,7 +31,7 @@ impl LogMatching {
         for entry in entries {
             let LogEntry { index, term, payload_hash } = *entry;
             if let Some((_, before)) = disagreement(&mut self.payloads, (index, term), payload_hash, at) {
-                let explanation = format!("entry {term}.{index} of {at} is not that of {before}");
+                let explanation = format!("entry {term}.{index} of {at} differs from that of {before}");
                 return violation(LOG_MATCHING, explanation);
             }
             if let Some(last) = last.replace(entry) {

@@ -6,7 +6,7 @@ use super::{At, violation};
 use crate::history::Violation;
 
 /// A follower's acknowledged entries survive a crash.
-pub const MATCH_STAYS: &str = "a follower keeps what it has acknowledged";
+pub const MATCH_STAYS: &str = "a follower retains acknowledged entries";
 
 /// "matchIndex: for each server, index of highest log entry known to be replicated on server" (Raft, figure 2). It
 /// never decreases while a leader leads. Only a newer leader may remove such entries from a

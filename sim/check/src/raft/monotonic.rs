@@ -44,7 +44,7 @@ impl Monotonic {
                 if same == incarnation
                     && (progress.term < old.term || progress.commit < old.commit || progress.applied < old.applied) =>
             {
-                violation(MONOTONIC, format!("{at} is back at {progress:?}, after {old:?} at {} ns", before.time_ns))
+                violation(MONOTONIC, format!("{at} regressed to {progress:?} from {old:?} at {} ns", before.time_ns))
             }
             _ => Ok(()),
         }

@@ -6,7 +6,7 @@ use super::{At, disagreement, violation};
 use crate::history::Violation;
 
 /// A vote is cast once.
-pub const SINGLE_VOTE: &str = "one vote in a term";
+pub const SINGLE_VOTE: &str = "one vote per term";
 
 /// A node votes for one candidate in a term.
 #[derive(Clone, Debug, Default)]

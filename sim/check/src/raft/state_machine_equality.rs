@@ -32,7 +32,10 @@ impl StateMachineEquality {
     /// Another state has been observed after that entry.
     pub fn observe(&mut self, at: At, applied: u64, state_hash: u64) -> Result<(), Violation> {
         let Some((_, before)) = disagreement(&mut self.states, applied, state_hash, at) else { return Ok(()) };
-        violation(STATE_MACHINE_EQUALITY, format!("after index {applied} the state of {at} is not that of {before}"))
+        violation(
+            STATE_MACHINE_EQUALITY,
+            format!("after index {applied} the state of {at} differs from that of {before}"),
+        )
     }
 
     /// The command at `index` had this effect at `at.node`. The command must be known to be the same on all nodes.

@@ -49,7 +49,7 @@ pub const CONDITION: &str = "a conditional write takes effect if and only if its
 /// Every value that is read was written by a client.
 pub const NO_PHANTOM: &str = "no phantom writes";
 /// A write that was reported as not applied never takes effect.
-pub const NOT_APPLIED_INVISIBLE: &str = "not applied is never visible";
+pub const NOT_APPLIED_INVISIBLE: &str = "a write reported as not applied is never visible";
 /// No write takes effect twice.
 pub const EXACTLY_ONCE: &str = "exactly once";
 /// The log's revisions are consecutive. A violation means an invalid log or a bug in the state machine.

@@ -75,7 +75,7 @@ impl<'a> ReplayedStore<'_, 'a> {
         };
         if slot.value.is_none() {
             if alive.is_none() && !hidden_put {
-                let explanation = format!("revision {revision} deletes {}, which was not there", slot.key);
+                let explanation = format!("revision {revision} deletes {}, which did not exist", slot.key);
                 let operations = slot.operation.into_iter().chain(old.and_then(|state| state.operation));
                 return Err(Violation::new(REPLAY, explanation, operations));
             }

@@ -14,11 +14,11 @@ impl SimCluster {
             let before = member.host();
             // A name may stay and resolve to the new address, like that of a Kubernetes pod.
             if (u64::from(number) + member.boots).is_multiple_of(3) {
-                self.monitor.reached("machines that kept their name at another address");
+                self.monitor.reached("address changes under the same host name");
             } else {
                 member.moves += 1;
             }
-            self.monitor.reached("machines that got another address");
+            self.monitor.reached("address changes");
             let host = member.host();
             let network = self.world.network();
             network.unmap(&before);

@@ -64,14 +64,14 @@ impl NodeBoot {
             monitor.record_id(number, node.node_id().0);
         }
         if forced_new_cluster(self.machine.drive()) {
-            let what = format!("n{number} has made a cluster of its own, and a majority of its cluster was there");
+            let what = format!("n{number} forced a new cluster although a majority of its cluster was reachable");
             monitor.report(Violation::new(NO_FORCED_SPLIT, what, vec![]));
         }
         if current_store(&self.machine) != before {
             // The store was rebuilt: some entries had been applied to a store that could not be read.
             monitor.discard(number);
             if before.is_some() && !is_forced && !self.fault_model.may_rebuild(number) {
-                let what = format!("n{number} has built its store again, although no fault had damaged it");
+                let what = format!("n{number} rebuilt its store although no fault had corrupted it");
                 monitor.report(Violation::new(KEEPS_WHOLE_STORES, what, vec![]));
             }
         }
@@ -84,7 +84,7 @@ impl NodeBoot {
             monitor.record_start(number, vote.as_ref().map(|vote| vote_from(vote).term));
         }
         if self.torn {
-            monitor.reached("torn tails cut");
+            monitor.reached("torn tails truncated");
         }
         if let Some(what) = self.last_exit.and_then(recovery_label) {
             monitor.reached(what);
@@ -107,7 +107,7 @@ impl NodeBoot {
             monitor.progress(number, self.incarnation, &node.raft().metrics().borrow_watched());
             explain()
         });
-        self.record_exit(explained, || format!("n{number} stopped by itself: {error}"));
+        self.record_exit(explained, || format!("n{number} exited unexpectedly: {error}"));
     }
 
     fn detail(&self, kind: &'static str, subject: &str) {
@@ -150,9 +150,9 @@ fn current_store(machine: &Machine) -> Option<Vec<u8>> {
 
 fn recovery_label(exit_cause: ExitCause) -> Option<&'static str> {
     match exit_cause {
-        ExitCause::DiskFailed => Some("nodes that came back after their disk had failed"),
-        ExitCause::StoreCorrupt => Some("nodes that came back after their store was found damaged"),
-        ExitCause::NoKnownPeers => Some("nodes that were told of the others after their store was damaged"),
+        ExitCause::DiskFailed => Some("restarts after a disk failure"),
+        ExitCause::StoreCorrupt => Some("restarts after store corruption"),
+        ExitCause::NoKnownPeers => Some("nodes given join addresses after store corruption"),
         ExitCause::Retired | ExitCause::Removed | ExitCause::Cloned | ExitCause::InitialMemberReset => None,
     }
 }

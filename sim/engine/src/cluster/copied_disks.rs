@@ -76,7 +76,7 @@ impl SimCluster {
                 member.machine.drive().disarm();
             }
         } else {
-            self.monitor.reached("copied disks that were not allowed");
+            self.monitor.reached("disk copies skipped by the fault model");
         }
         may
     }
@@ -108,7 +108,7 @@ impl SimCluster {
         let mut by = self.monitor.peers_ahead_of(saved.id, saved.position);
         by.retain(|(node, incarnation)| *node != number && self.is_running(*node as usize - 1, *incarnation));
         if by.is_empty() || self.fault_model.identities().generation(number) != saved.generation {
-            self.monitor.reached("snapshots that nobody would have missed anything in");
+            self.monitor.reached("disk snapshots that no peer could detect as stale");
             return None;
         }
         if saved.was_last_voter || !self.may_copy(index) || !self.crash(index, power) {
@@ -116,7 +116,7 @@ impl SimCluster {
         }
         self.members[index].machine.drive().exchange(&saved.snapshot);
         self.fault_model.distrust(number, DiskOrigin::Restored);
-        self.monitor.reached("disks put back to a snapshot");
+        self.monitor.reached("disks restored from a snapshot");
         self.boot(index);
         Some(self.due_rejection(index, RejectionReason::Restored { by }))
     }
@@ -174,7 +174,7 @@ impl SimCluster {
             self.members[index].machine.kill();
             return self.boot(index);
         }
-        self.monitor.reached("clusters that were begun again because of a clone");
+        self.monitor.reached("clusters bootstrapped again because of a clone");
         for index in 0..self.members.len() {
             self.reset(index);
         }
@@ -216,7 +216,7 @@ impl SimCluster {
                 remembers.filter(|_| runs && is_due).map(|(node, _)| {
                     format!(
                         "n{number} runs on an old snapshot of its disk, and n{node}, which remembers newer state of \
-                         it, has not refused it"
+                         it, has not rejected it"
                     )
                 })
             }

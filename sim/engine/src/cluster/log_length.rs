@@ -34,7 +34,7 @@ impl LogLengthCheck {
         let may_overflow = bytes_max < CompactionConfig::default().log_bytes_max;
         if may_overflow && !self.has_reported_slow && !node.cluster().too_slow.is_empty() {
             self.has_reported_slow = true;
-            monitor.reached("nodes that knew of a follower that could not keep up");
+            monitor.reached("nodes that reported a slow follower");
         }
         let (snapshot, purged, is_leader) = {
             let metrics = node.raft().metrics();
@@ -61,7 +61,7 @@ impl LogLengthCheck {
         self.too_long = if is_too_long { self.too_long + 1 } else { 0 };
         if self.too_long == CHECKS_MAX {
             let kib = node.log().bytes() >> 10;
-            let what = format!("the log of n{number} has {kib} KiB, and is to be cut at {}", bytes_max >> 10);
+            let what = format!("the log of n{number} has {kib} KiB, but must be compacted at {}", bytes_max >> 10);
             monitor.report(Violation::new(LOGS_ARE_CUT, what, []));
         }
     }

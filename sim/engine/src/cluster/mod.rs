@@ -277,9 +277,9 @@ impl SimCluster {
         let limited = std::mem::replace(&mut member.capacity_bytes, capacity_bytes).is_some();
         if limited && member.live().is_some_and(|live| live.node.disk_full()) {
             member.was_full = true;
-            self.monitor.reached("disks that were full for a while");
+            self.monitor.reached("temporarily full disks");
             if member.machine.drive().reserves_nothing() {
-                self.monitor.reached("full disks that reserve nothing");
+                self.monitor.reached("full disks without preallocation");
             }
         }
         self.set_profile(index);
@@ -450,7 +450,7 @@ impl SimCluster {
         self.members[index].stopped = stopped.clone();
         drop(self.members[index].machine.spawn(async move {
             if live.node.stop().await.is_ok() {
-                monitor.reached("nodes that were stopped in good order");
+                monitor.reached("graceful shutdowns");
             }
             stopped.store(true, Ordering::Release);
         }));
@@ -487,7 +487,7 @@ impl SimCluster {
         self.monitor.next_generation(machine.node());
         let NodeConfig { initial_cluster, join, .. } = &self.members[index].config;
         if initial_cluster.members.is_empty() && join.is_empty() {
-            self.monitor.reached("first nodes without a list that lost their disks");
+            self.monitor.reached("wiped first nodes without an initial cluster list");
         }
     }
 
@@ -529,7 +529,7 @@ impl SimCluster {
             let is_intact = self.fault_model.has_intact_store(number);
             let inspection = member.machine.spawn(async move {
                 if let Some(other) = node.cluster().differ.first() {
-                    let what = format!("n{number} says that the state of {other} differs from its own");
+                    let what = format!("n{number} reports that the state of {other} differs from its own");
                     monitor.report(Violation::new(REPLICAS_AGREE, what, vec![]));
                 }
                 let view = node.store().view();
@@ -569,7 +569,7 @@ impl SimCluster {
                 return;
             }
             if global_now() >= due_ns {
-                let text = format!("n{number} has {stores} files of stores");
+                let text = format!("n{number} has {stores} store files");
                 return self.monitor.report(Violation::new(DELETES_OLD_STORES, text, []));
             }
             SimRuntime::sleep(Duration::from_millis(100)).await;

@@ -33,10 +33,10 @@ impl SimCluster {
         let monitor = self.monitor.clone();
         self.request(OperatorRequest::Remove(NodeId(member)), via, live, move |is_granted| {
             if is_granted {
-                let text = format!("n{} was removed, and the members that are left are no quorum", index + 1);
+                let text = format!("n{} was removed, and the remaining members are not a quorum", index + 1);
                 monitor.report(Violation::new(SERVES_WITH_A_QUORUM, text, []));
             } else {
-                monitor.reached("refused removals that cost the quorum");
+                monitor.reached("removals rejected to preserve the quorum");
             }
         });
     }
@@ -71,7 +71,7 @@ impl SimCluster {
         let id = self.fault_model.identities().current_id(node).map(NodeId);
         self.request(OperatorRequest::Transfer { name: format!("n{node}"), id }, via, live, move |is_granted| {
             if is_granted {
-                monitor.reached("leaderships handed over on request");
+                monitor.reached("requested leadership transfers");
             }
         });
     }
@@ -82,7 +82,7 @@ impl SimCluster {
         while let Some(at) = self.removals.iter().position(is_due) {
             let mut removal = self.removals.remove(at);
             if removal.forget_rejoined(self.fault_model.identities()) {
-                self.monitor.reached("removed nodes that joined again under their id");
+                self.monitor.reached("removed nodes that rejoined under their id");
             }
             let index = removal.index;
             let number = self.members[removal.index].machine.node();

@@ -9,6 +9,7 @@
 #![deprecated(note = "renamed or replaced: see the upgrade page of the manual")]
 #![allow(deprecated, missing_docs)]
 
+pub(crate) mod counters;
 pub mod plan;
 
 pub mod run {

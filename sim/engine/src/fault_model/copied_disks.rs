@@ -16,7 +16,7 @@ use super::machine_faults::{CopyState, DiskOrigin};
 use super::{ExitCause, FaultModel, has_cluster};
 use crate::platform::Drive;
 
-const REJECTED_CLONES: &str = "clones that were refused";
+const REJECTED_CLONES: &str = "clones rejected";
 
 /// Whether a process stopped because its disk was copied or restored.
 fn is_stale_disk_error(error: &StopError) -> bool {
@@ -73,10 +73,8 @@ impl FaultModel {
                 self.lock().count(REJECTED_CLONES);
                 ExitCause::Cloned
             }
-            DiskOrigin::Cloned | DiskOrigin::Copied => {
-                self.record_fatal_exit(node, "nodes refused for a copy of their disk")
-            }
-            DiskOrigin::Restored => self.record_fatal_exit(node, "restored disks that were refused"),
+            DiskOrigin::Cloned | DiskOrigin::Copied => self.record_fatal_exit(node, "nodes rejected for a copied disk"),
+            DiskOrigin::Restored => self.record_fatal_exit(node, "restored disks rejected"),
         })
     }
 }

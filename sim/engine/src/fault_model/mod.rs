@@ -110,7 +110,7 @@ impl FaultModel {
     /// Why nothing was corrupted.
     pub fn corrupt(&self, drives: &[Drive], node: u32, place: Place, rot: Rot, pick: u64) -> Result<(), &'static str> {
         let suppressed = |why| {
-            self.lock().count("damage that was not allowed");
+            self.lock().count("corruptions skipped by the fault model");
             Err(why)
         };
         let drive = &drives[node as usize - 1];
@@ -145,7 +145,7 @@ impl FaultModel {
             drop(ledger);
             return suppressed("nothing changed");
         }
-        ledger.count("damage done");
+        ledger.count("corruptions injected");
         if matches!(place, Place::Store | Place::RunningStore) {
             ledger.machine(node).has_corrupt_store = true;
             return Ok(());
@@ -168,7 +168,7 @@ impl FaultModel {
         if may {
             ledger.machine(node).has_corrupt_store = true;
         } else {
-            ledger.count("damage that was not allowed");
+            ledger.count("corruptions skipped by the fault model");
         }
         may
     }
@@ -179,7 +179,7 @@ impl FaultModel {
         if may {
             self.lock().count("nodes wiped");
         } else {
-            self.lock().count("damage that was not allowed");
+            self.lock().count("corruptions skipped by the fault model");
         }
         may
     }
@@ -210,9 +210,9 @@ impl FaultModel {
         let mut ledger = self.lock();
         if may {
             self.identities.record_loss(node);
-            ledger.count("memories lost");
+            ledger.count("in-memory states lost");
         } else {
-            ledger.count("ends of processes that were not allowed");
+            ledger.count("crashes skipped by the fault model");
         }
         may
     }
@@ -279,7 +279,7 @@ impl FaultModel {
         let mut ledger = self.lock();
         for (number, drive) in (1..).zip(drives) {
             if ledger.machine(number).has_started {
-                ledger.repair(number, drive, "damaged stores replaced by a snapshot");
+                ledger.repair(number, drive, "corrupt stores replaced by a snapshot");
             }
         }
         let faulty =
@@ -331,7 +331,7 @@ impl FaultModel {
         ledger.repair(node, drive, "stores rebuilt");
         match &ledger.machine(node).log_corruption {
             Some(InjectedCorruption { regions, must_detect: true, .. }) => {
-                Err(format!("n{node} started and has not reported the damage at {regions:?}"))
+                Err(format!("n{node} started and has not reported the corruption at {regions:?}"))
             }
             _ => Ok(()),
         }
@@ -369,7 +369,7 @@ impl FaultModel {
             return self.explain_non_member(node);
         }
         if code == exit_code::DAMAGED {
-            return explained.then(|| self.record_fatal_exit(node, "damaged nodes that refused to start"));
+            return explained.then(|| self.record_fatal_exit(node, "starts that failed on corruption"));
         }
         if code != exit_code::DISK_FAILED {
             return None;
@@ -387,14 +387,14 @@ impl FaultModel {
         match error {
             StopError::LogDamaged { .. } => {
                 let explained = self.lock().machine(node).log_corruption.is_some();
-                explained.then(|| self.record_fatal_exit(node, "damaged nodes that stopped"))
+                explained.then(|| self.record_fatal_exit(node, "nodes that stopped on corruption"))
             }
             StopError::StoreDamaged(_) => {
                 let mut ledger = self.lock();
                 let explained = ledger.machine(node).has_corrupt_store
                     && drive.corruptions().iter().any(|corruption| is_store(corruption.class));
                 if explained {
-                    ledger.count("nodes that stopped because their store was damaged");
+                    ledger.count("nodes that stopped on store corruption");
                 }
                 explained.then_some(ExitCause::StoreCorrupt)
             }
@@ -403,7 +403,7 @@ impl FaultModel {
                 if why == "the disk does not respond"
                     && self.lock().machine(node).clock_steps_ms >= STOP_STEP_MS_MIN =>
             {
-                self.lock().count("stops that a clock step made time out");
+                self.lock().count("shutdowns that timed out after a clock step");
                 Some(ExitCause::DiskFailed)
             }
             StopError::Storage(_) => self.explain_disk_failure(drive, reserve_is_spent(drive)),
@@ -441,7 +441,7 @@ impl FaultModel {
     /// Explains a node that exits as a non-member, if it has lost its disk.
     fn explain_non_member(&self, node: u32) -> Option<ExitCause> {
         (self.is_lost(node) && self.is_wiped(node)).then(|| {
-            self.record_exit(node, "wiped nodes that stayed out");
+            self.record_exit(node, "wiped nodes that did not participate");
             ExitCause::Retired
         })
     }
@@ -449,7 +449,7 @@ impl FaultModel {
     fn explain_disk_failure(&self, drive: &Drive, had_no_space: bool) -> Option<ExitCause> {
         let what = match (drive.failures().is_empty(), had_no_space) {
             (false, _) => "nodes that stopped because their disk failed",
-            (true, true) => "nodes that stopped for want of space",
+            (true, true) => "nodes that stopped for lack of space",
             (true, false) => return None,
         };
         self.lock().count(what);

@@ -106,7 +106,7 @@ impl MonitorStats {
             ("snapshots installed", self.installed),
             ("purges", self.purges),
             ("torn tails at boot", self.torn_tails),
-            ("logs that got shorter", self.truncations),
+            ("log truncations", self.truncations),
         ]);
         counts.extend(&self.others);
         counts
@@ -158,7 +158,7 @@ impl Oracles {
         let index = id.index;
         let replica = self.nodes.entry(node).or_default();
         if version > std::mem::replace(&mut replica.version, version) {
-            *self.stats.others.entry("new versions that replicas went over to").or_default() += 1;
+            *self.stats.others.entry("machine version upgrades").or_default() += 1;
         }
         if index > replica.command {
             let skipped = replica.command + 1..index;
@@ -412,7 +412,7 @@ impl RunMonitor {
             if metrics.state == ServerState::Leader {
                 let is_new = stats.leaders.insert(metrics.current_term);
                 if is_new && at.time_ns < std::mem::take(&mut o.leaderless_until) {
-                    *stats.others.entry("leaders that were missed at once").or_default() += 1;
+                    *stats.others.entry("leader failures detected immediately").or_default() += 1;
                 }
                 if is_new && o.is_steady {
                     let what =

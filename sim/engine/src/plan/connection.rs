@@ -6,7 +6,8 @@ use super::{FaultSpec, TimedFault};
 use crate::SplitMix;
 
 /// The fault classes, in drawing order.
-pub(super) const CLASSES: [&str; 4] = ["forgotten connections", "hanging connects", "late bytes", "swizzled clog"];
+pub(super) const CLASSES: [&str; 4] =
+    ["silently dropped connections", "hanging connects", "late bytes", "swizzled clog"];
 
 /// The share of runs without these faults.
 const NONE_PER_MILLE: u32 = 400;

@@ -5,7 +5,7 @@ use super::{FaultSpec, TimedFault};
 use crate::SplitMix;
 
 /// The fault classes, in drawing order.
-pub(super) const CLASSES: [&str; 2] = ["slow look-ups", "failing look-ups"];
+pub(super) const CLASSES: [&str; 2] = ["slow DNS lookups", "failing DNS lookups"];
 
 /// The share of runs with each class.
 const EACH_PER_MILLE: u32 = 250;

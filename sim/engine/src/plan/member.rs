@@ -29,7 +29,7 @@ pub enum MemberFault {
 
 /// The classes, in the order of `draw_kind`.
 pub(super) const CLASSES: [&str; 6] =
-    ["orderly restart", "removal", "replacement", "leadership transfer", "new address", "new addresses of all"];
+    ["graceful restart", "removal", "replacement", "leadership transfer", "new address", "new addresses of all nodes"];
 
 /// The share of runs with operator actions.
 const PER_MILLE: u32 = 250;

@@ -80,7 +80,7 @@ pub(super) const CLASSES: [(&str, u64); 6] = [
     ("restored disk", 6),
     ("copied disk", 5),
     ("clone of a blank node", 3),
-    ("force flag left behind", 4),
+    ("leftover force flag", 4),
     ("list that names a node of another cluster", 4),
     ("join of a foreign machine", 3),
 ];
@@ -97,7 +97,7 @@ impl Mistake {
             Self::ForceFlag => 3,
             Self::Staging { .. } => 4,
             Self::Join { .. } => 5,
-            Self::Remove { .. } => return "removal that costs the quorum",
+            Self::Remove { .. } => return "removal that would lose the quorum",
         }]
         .0
     }

@@ -245,7 +245,7 @@ function drawSymbols(symbols) {
 
 // A major event gets a diamond.
 function drawSymbol(item, x, y) {
-  const bad = item.group === 'disk' || ['kill', 'power loss', 'over', 'reset', 'log cut back'].includes(item.kind);
+  const bad = item.group === 'disk' || ['kill', 'power loss', 'over', 'reset', 'log truncated'].includes(item.kind);
   const size = item.weight > 1 ? 5 : 3.5;
   pen.fillStyle = item.group === 'raft' ? colours.m4
     : item.kind === 'boot' || item.kind === 'up' ? colours.ok : bad ? colours.bad : colours.soft;

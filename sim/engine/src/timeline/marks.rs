@@ -48,7 +48,7 @@ pub(super) fn mark(event: &Recorded) -> Option<EventMark> {
         "process kill" => ("process", "kill", "process killed".to_owned(), 2),
         "process unpowered" => ("process", "power loss", "the power fails".to_owned(), 2),
         "process pause" => ("process", "pause", "process paused".to_owned(), 2),
-        "process resume" => ("process", "resume", "process continues".to_owned(), 2),
+        "process resume" => ("process", "resume", "process resumed".to_owned(), 2),
         "disk sync" => {
             since = b;
             match a {
@@ -75,13 +75,13 @@ pub(super) fn mark(event: &Recorded) -> Option<EventMark> {
         }
         "disk wipe" => ("disk", "wipe", "disk wiped".to_owned(), 2),
         "disk stall" => ("disk", "stall", format!("disk stalls for {} ms", a / 1_000_000), 2),
-        "disk damage" => ("disk", "damage", format!("{} in {of}: {b} B from {a}", payload()), 2),
-        "disk lost" => ("disk", "damage", format!("a block of {of} at {a} was not written where it belongs"), 2),
+        "disk damage" => ("disk", "corruption", format!("{} in {of}: {b} B from {a}", payload()), 2),
+        "disk lost" => ("disk", "corruption", format!("a block of {of} at {a} was lost or misdirected"), 2),
         "disk evict" => ("disk", "evict", "cache dropped".to_owned(), 0),
         "net connect" => ("net", "connect", format!("connection from n{a}"), 0),
         "net reset" => ("net", "reset", format!("connection {a} is reset"), 1),
         "net bounce" => ("net", "reset", format!("connection {a}: its other end is gone"), 1),
-        "net forget" => ("net", "forgotten", format!("{b} connections with n{a} are forgotten by a firewall"), 1),
+        "net forget" => ("net", "forgotten", format!("{b} connections with n{a} are dropped by a firewall"), 1),
         "net detain" => ("net", "held", format!("{b} connections to n{a} are held back"), 1),
         "net strand" => {
             ("net", "stranded", format!("connection {a} is broken for this node; its bytes are still in flight"), 1)
@@ -99,7 +99,7 @@ pub(super) fn mark(event: &Recorded) -> Option<EventMark> {
             ("log", kind, format!("{kind} {}", event.subject), if a < 2 || b == 1 { 2 } else { 1 })
         }
         "fault heal" => ("fault", "heal", "everything heals".to_owned(), 2),
-        "damage" => ("fault", "damage", format!("damage {}", event.subject), 1),
+        "damage" => ("fault", "corruption", format!("corruption: {}", event.subject), 1),
         _ => return None,
     };
     let text = shorten(&collapse_runs(&text), TEXT_CHARS_MAX);
@@ -129,7 +129,7 @@ pub(super) fn progress_marks(lanes: &[NodeLane]) -> impl Iterator<Item = EventMa
             let [.., last_before, snapshot_before, purged_before] = before.indexes;
             if !before.role.is_empty() && last < last_before {
                 rows.push(row(
-                    "log cut back",
+                    "log truncated",
                     format!("log ends at {last:?}, no longer at {last_before:?}").replace("Some(", "").replace(')', ""),
                     2,
                 ));

@@ -273,14 +273,14 @@ const PROPERTIES: [PropertyDoc; 49] = [
         name: CORE_LIVENESS,
         demands: "A quorum whose nodes and links have no faults serves in bounded time, whatever the faults of the \
                   others.",
-        broken: "The healed core does not serve. The other nodes' faults are listed with the rest. Look at which node \
-                 keeps the core from electing a leader, or at what the core waits for.",
+        broken: "The healthy quorum does not serve. The other nodes' faults are in the list. Look at which node \
+                 keeps the quorum from electing a leader, or at what it waits for.",
         source: "TigerBeetle's VOPR (liveness mode); Ongaro 2014, §9.6 (pre-vote), §6.2 (a leader without a quorum \
                  steps down)",
     },
     PropertyDoc {
         name: STEADY,
-        demands: "When everything has healed, a leader stays, whatever the latency between the nodes is.",
+        demands: "When everything has healed, leadership is stable at any latency between the nodes.",
         broken: "The cluster elects leader after leader, and each election keeps clients waiting. Look at the last \
                  message that the followers got before they requested votes, and when the leader considers a response \
                  lost.",
@@ -303,7 +303,7 @@ const PROPERTIES: [PropertyDoc; 49] = [
     },
     PropertyDoc {
         name: NEVER_BACK,
-        demands: "The cluster's time at a command is never earlier than at a command before it.",
+        demands: "The cluster time at a command is never earlier than at a command before it.",
         broken: "Something that had expired is valid again. Look at what a new leader, a snapshot or a restart did to \
                  the time.",
         source: "the module core/src/cluster_time.rs",

@@ -99,7 +99,7 @@ fn rows(run: &RecordedRun, diagnosis: &RunDiagnosis, decided: Option<(u64, u64)>
     let is_close = |at: u64| at >= from || decided.is_some_and(|(from, to)| from <= at && at <= to);
     rows.retain(|mark| mark.weight > 1 || (mark.weight == 1 && (mark.group == "log" || is_close(mark.at))));
     rows.extend(decided.map(|(_, at)| {
-        let text = "---- from here on most futures violate it ----".to_owned();
+        let text = "---- most reruns from here on violate it ----".to_owned();
         EventMark { at, node: 0, group: "fault", kind: "decided", text, weight: 3, since: at }
     }));
     let all = rows.len();

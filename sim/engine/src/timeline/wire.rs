@@ -150,7 +150,7 @@ fn reply(frame: &Frame, names: &NamesById, is_heartbeat: bool) -> Result<FrameSu
         return Ok(summary(
             TrafficKind::Snapshot,
             match reply {
-                SnapshotReply::Taken => "snapshot part taken".to_owned(),
+                SnapshotReply::Taken => "snapshot part accepted".to_owned(),
                 SnapshotReply::GoOn(point) => format!("has {} chunks of the snapshot", point.tally.chunks),
                 SnapshotReply::Working => "still installing the snapshot".to_owned(),
                 SnapshotReply::Installed(vote) => format!("snapshot installed; {}", vote_text(&vote, names)),

@@ -9,7 +9,7 @@ use crate::api::kv::KvRequest;
 use crate::api::lock::LockRequest;
 use crate::call::{Call, Outcome, Protocol};
 
-const DOCUMENTED: &str = "every response and error is a documented one";
+const DOCUMENTED: &str = "every response and error is documented";
 
 pub(super) fn check(run: &Run<'_>) -> Result<(), Violation> {
     run.calls.iter().try_for_each(|call| match call.outcome {

@@ -14,14 +14,14 @@ use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal};
 
 pub(super) const IDEMPOTENT: &str = "a write with an Idempotency-Key takes effect once";
-const SAME_RESPONSE: &str = "a repeat gets the first answer";
-const ONE_REQUEST: &str = "an Idempotency-Key is refused for another request, and only then";
+const SAME_RESPONSE: &str = "a retry gets the original response";
+const ONE_REQUEST: &str = "an Idempotency-Key is rejected if and only if another request used it";
 
-const WAS_APPLIED: Goal = ("unknown writes whose repeat got their answer", 25);
-const WAS_LOST: Goal = ("unknown writes whose repeat was applied", 25);
-const REPLAYED_MISS: Goal = ("missed conditions that were replayed", 20);
-const REUSED: Goal = ("other requests refused for their key", 12);
-const SHARED: Goal = ("idempotency keys that two users had", 10);
+const WAS_APPLIED: Goal = ("unknown writes whose retry got the cached response", 25);
+const WAS_LOST: Goal = ("unknown writes whose retry was applied", 25);
+const REPLAYED_MISS: Goal = ("failed conditions that were replayed", 20);
+const REUSED: Goal = ("requests rejected for a reused idempotency key", 12);
+const SHARED: Goal = ("idempotency keys shared by two users", 10);
 pub(super) const GOALS: &[Goal] = &[WAS_APPLIED, WAS_LOST, REPLAYED_MISS, REUSED, SHARED];
 
 /// The machine version that added idempotency keys.

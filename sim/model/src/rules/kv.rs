@@ -16,19 +16,19 @@ const ITEM_OVERHEAD_BYTES: usize = 32;
 /// How long a serializable read waits for a write that its node has acknowledged, less a margin for fast clocks.
 const OWN_WRITE_WAIT_NS: u64 = 900_000_000;
 
-const CONDITION_HELD: Goal = ("conditional writes that were carried out", 100);
-const CONDITION_FAILED: Goal = ("conditional writes that missed", 300);
+const CONDITION_HELD: Goal = ("conditional writes that succeeded", 100);
+const CONDITION_FAILED: Goal = ("conditional writes whose condition failed", 300);
 const NOT_MODIFIED: Goal = ("cached values that were revalidated", 100);
 const TXN_SUCCEEDED: Goal = ("transactions that succeeded", 2_000);
-const TXN_FAILED: Goal = ("transactions that missed", 1_000);
+const TXN_FAILED: Goal = ("transactions whose comparison failed", 1_000);
 const NESTED_TXNS: Goal = ("nested transactions", 100);
 const READ_ONLY_TXNS: Goal = ("transactions without writes", 300);
 const RANGE_COMPARES: Goal = ("transactions that compared a range", 200);
-const PAST_READS: Goal = ("reads of the past", 300);
+const PAST_READS: Goal = ("reads of an old revision", 300);
 const COMPACTED_READS: Goal = ("reads of a compacted revision", 300);
 const COMPACTIONS: Goal = ("compactions by clients", 300);
 const LATER_PAGES: Goal = ("later pages of listings", 1_000);
-const FULL_PAGES: Goal = ("pages that ended for their size", 1_000);
+const FULL_PAGES: Goal = ("pages limited by size", 1_000);
 const KEY_HISTORIES: Goal = ("histories of a key with several changes", 100);
 const CHUNKED_RANGES: Goal = ("ranges that were streamed in several chunks", 20);
 const OWN_WRITES: Goal = ("serializable reads that waited for their client's write", 100);

@@ -17,18 +17,18 @@ use crate::state::settings::ops_needed;
 use crate::state::work::parts;
 use crate::state::{HISTORY_VERSION, KEY_BYTES_MAX, State};
 
-const REJECTS_AT_LIMIT: &str = "a request is refused for a limit exactly if it exceeds it";
-const ENFORCES_QUOTA: &str = "a store refuses to grow exactly at its quota or under an alarm";
+const REJECTS_AT_LIMIT: &str = "a request is rejected for a limit if and only if it exceeds it";
+const ENFORCES_QUOTA: &str = "a store rejects growth if and only if it is at its quota or has an alarm";
 
-const NO_SPACE: Goal = ("requests refused for want of space", 500);
-const AT_QUOTA: Goal = ("writes refused exactly at the quota", 100);
-const TOO_MANY_OPS: Goal = ("transactions refused for their number of operations", 90);
-const TOO_LARGE: Goal = ("requests refused for their size", 250);
+const NO_SPACE: Goal = ("requests rejected for lack of space", 500);
+const AT_QUOTA: Goal = ("writes rejected exactly at the quota", 100);
+const TOO_MANY_OPS: Goal = ("transactions rejected for their number of operations", 90);
+const TOO_LARGE: Goal = ("requests rejected for their size", 250);
 const AT_BUDGET: Goal = ("transactions that used the whole work budget", 15);
-const REJECTED_BY_NODE: Goal = ("transactions that a node refused for the work budget", 30);
-const REJECTED_BY_APPLY: Goal = ("transactions that apply refused for the work budget", 14);
-const OLD_READS_OVER_BUDGET: Goal = ("reads of an old revision refused for the work budget", 5);
-const OVER_MEMORY: Goal = ("reads refused for their memory", 10);
+const REJECTED_BY_NODE: Goal = ("transactions that a node rejected for the work budget", 30);
+const REJECTED_BY_APPLY: Goal = ("transactions that apply rejected for the work budget", 14);
+const OLD_READS_OVER_BUDGET: Goal = ("reads of an old revision rejected for the work budget", 5);
+const OVER_MEMORY: Goal = ("reads rejected for their memory", 10);
 const LARGE_READS: Goal = ("reads of all keys", 20);
 pub(super) const GOALS: &[Goal] = &[
     NO_SPACE,

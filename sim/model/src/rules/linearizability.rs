@@ -217,7 +217,7 @@ fn without_author(timeline: &Timeline, calls: &[AtomicCall<'_>], step: usize) ->
         Some(Outcome::Ok(_) | Outcome::Unknown) => {
             (EXACTLY_ONCE, "it took effect more often than clients with permission requested it")
         }
-        Some(_) => (NOT_APPLIED_INVISIBLE, "its client was told that it was not applied"),
+        Some(_) => (NOT_APPLIED_INVISIBLE, "it was reported as not applied"),
     };
     let step = &timeline.steps[step];
     let request = step.request.as_ref().expect("a request caused the step");

@@ -17,12 +17,12 @@ use crate::state::State;
 use crate::state::settings::BUDGET_VERSION;
 use crate::timeline::Timeline;
 
-const KEEPS_HISTORY: &str = "the store compacts by itself only what exceeds its retention";
-const COMPACTS_IN_TIME: &str = "the store compacts what is older than its retention";
+const KEEPS_HISTORY: &str = "automatic compaction keeps the revisions within the retention";
+const COMPACTS_IN_TIME: &str = "automatic compaction removes the revisions beyond the retention";
 pub(super) const STAYS_NEAR_LIMIT: &str = "the history stays near its limit under batched writes";
 
-const CUT_FOR_AGE: Goal = ("histories that were cut for their age", 500);
-const CUT_FOR_SIZE: Goal = ("histories that were cut for their size", 250);
+const CUT_FOR_AGE: Goal = ("automatic compactions by age", 500);
+const CUT_FOR_SIZE: Goal = ("automatic compactions by size", 250);
 pub(super) const GOALS: &[Goal] = &[CUT_FOR_AGE, CUT_FOR_SIZE];
 
 const MARKS: u32 = 32;

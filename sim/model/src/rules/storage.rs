@@ -13,7 +13,7 @@ use crate::log::{Entry, ModelCommand, Observed};
 use crate::state::State;
 use crate::state::settings::BUDGET_VERSION;
 
-const COUNTS_BYTES: &str = "a store counts the bytes that it keeps";
+const COUNTS_BYTES: &str = "a store's reported size matches its data";
 const LEAVES_NO_ROWS: &str = "a revoked lease leaves no rows";
 
 const COUNTED_AFTER_COMPACTION: Goal = ("sizes compared after a compaction", 1_200);

@@ -27,18 +27,18 @@ const NEEDS_PERMISSION: &str = "every served request is authorized";
 const HAS_A_REASON: &str = "no authorized request is denied";
 const ENDS: &str = "a revoked or expired token is rejected";
 const LIVES: &str = "a valid token is accepted";
-const THROTTLED: &str = "a login waits after three wrong passwords";
+const THROTTLED: &str = "authentication is throttled after three wrong passwords";
 
-const CHANGES: Goal = ("changes of rights", 5_000);
+const CHANGES: Goal = ("changes of users and roles", 5_000);
 const BY_TOKEN: Goal = ("requests served for a token", 1_700);
 const BY_PASSWORD: Goal = ("requests served for a user's password", 1_000);
-const DENIED_READS: Goal = ("reads that were forbidden", 130);
-const DENIED_TXNS: Goal = ("transactions that were forbidden", 70);
-const DENIED_LEASES: Goal = ("lease requests that were forbidden", 10);
-const DENIED_ADMIN: Goal = ("requests that were forbidden without the role root", 60);
-const REFUSED_TOKENS: Goal = ("tokens that were refused", 300);
-const EXPIRED_TOKENS: Goal = ("tokens that were refused after their TTL", 30);
-const THROTTLED_LOGINS: Goal = ("logins that were throttled", 25);
+const DENIED_READS: Goal = ("reads denied", 130);
+const DENIED_TXNS: Goal = ("transactions denied", 70);
+const DENIED_LEASES: Goal = ("lease requests denied", 10);
+const DENIED_ADMIN: Goal = ("requests denied without the role root", 60);
+const REFUSED_TOKENS: Goal = ("tokens rejected", 300);
+const EXPIRED_TOKENS: Goal = ("tokens rejected after their TTL", 30);
+const THROTTLED_LOGINS: Goal = ("throttled authentications", 25);
 pub(super) const GOALS: &[Goal] = &[
     CHANGES,
     BY_TOKEN,

@@ -14,11 +14,11 @@ use crate::state::State;
 use crate::state::cluster::Nodes;
 use crate::state::settings::OVERHEAD_BYTES;
 
-pub(super) const BACKUP_IS_COMPLETE: &str = "a backup has the whole state, and every write that it must have";
+pub(super) const BACKUP_IS_COMPLETE: &str = "a backup is complete and up to date";
 pub(super) const HASHES_AGREE: &str = "hashes of the same revision and compaction are equal";
-pub(super) const HEALTH_IS_TRUE: &str = "a health check reports what its node can know";
+pub(super) const HEALTH_IS_TRUE: &str = "a health check is consistent with its node's state";
 pub(super) const BECOMES_HEALTHY: &str = "a recovered cluster whose members all run is healthy";
-pub(super) const STATUS_IS_TRUE: &str = "a status or a diagnosis describes a state of its time";
+pub(super) const STATUS_IS_TRUE: &str = "a status or a diagnosis describes a state during the call";
 
 pub(super) const COMPARED: Goal = ("hashes compared", 50);
 

@@ -10,9 +10,9 @@ use crate::api::cluster::{ClusterRequest, ClusterResponse, member_id};
 use crate::rules::Run;
 use crate::state::cluster::{Nodes, node_of};
 
-pub(super) const FOLLOWS_RAFT: &str = "a response about nodes agrees with a configuration of its time";
+pub(super) const FOLLOWS_RAFT: &str = "a response about nodes matches a configuration during the call";
 pub(super) const LEADER_LEADS: &str = "a node that is reported as the leader was elected";
-pub(super) const STAYS_OUT: &str = "a removed member stays out";
+pub(super) const STAYS_OUT: &str = "a removed member does not reappear";
 
 pub(super) fn check(run: &Run<'_>, calls: &[ClusterCall<'_>]) -> Result<(), Violation> {
     check_removed(run)?;

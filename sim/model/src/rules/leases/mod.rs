@@ -33,7 +33,7 @@ const TICK_WORK_MIN: usize = 100;
 const EXPIRES_WITHIN: Duration = Duration::from_millis(2_500);
 
 const RENEWED: Goal = ("leases granted or renewed", 1_000);
-const FOUND_EXPIRED: Goal = ("renewals of leases that had ended", 10);
+const FOUND_EXPIRED: Goal = ("renewals of expired or revoked leases", 10);
 const BATCHED: Goal = ("streams that renewed several leases", 10);
 const EXPIRED: Goal = ("leases that expired with keys", 700);
 const EXPIRED_TOGETHER: Goal = ("ticks at which several leases expired", 200);
@@ -189,7 +189,7 @@ fn check_status(run: &Run<'_>, call: &Call, status: &LeaseStatus, writes: &[Writ
     let renewed = lease.and_then(|it| run.timeline.steps.iter().find(|step| step.state.leases.get(it.id) == Some(it)));
     let lifetime = Duration::from_secs(status.ttl_s.unsigned_abs()) + EXPIRES_WITHIN;
     match renewed.filter(|step| Duration::from_nanos(call.sent_ns.saturating_sub(step.applied_ns)) >= lifetime) {
-        Some(step) => Err(call.violates(NOT_LATE, format!("nobody has renewed it since index {}", step.index))),
+        Some(step) => Err(call.violates(NOT_LATE, format!("it has not been renewed since index {}", step.index))),
         None => Ok(()),
     }
 }

@@ -10,7 +10,7 @@ use crate::state::locks::is_created_at;
 use crate::timeline::Step;
 
 pub(super) const PERMITTED: &str = "a lock is granted or observed only with permission";
-pub(super) const HOLDER_IS_FIRST: &str = "whoever is said to hold has the oldest key of the queue";
+pub(super) const HOLDER_IS_FIRST: &str = "the reported lock holder has the oldest key of the queue";
 pub(super) const JUSTIFIED: &str = "a lock call fails only for the reason that it reports";
 
 #[derive(Clone, Copy)]

@@ -114,7 +114,7 @@ fn check_timeout(attempt: Attempt<'_>, token: i64, waited_ms: u64) -> Result<(),
     let Attempt { run, call, request } = attempt;
     let window = attempt.window();
     if !matches!(request.method, AcquireMethod::Post { wait_ms: Some(wait_ms), .. } if wait_ms <= waited_ms) {
-        return Err(call.violates(JUSTIFIED, "its time had not passed"));
+        return Err(call.violates(JUSTIFIED, "its timeout had not elapsed"));
     }
     let is_held = |step: &Step| {
         first(attempt, step)

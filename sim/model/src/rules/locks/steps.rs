@@ -14,7 +14,7 @@ use crate::matching::assign;
 use crate::rules::Run;
 use crate::timeline::Step;
 
-pub(super) const HOLDER_STAYS: &str = "the oldest key of a queue goes only by its client or its lease";
+pub(super) const HOLDER_STAYS: &str = "the oldest key of a queue is deleted only by its client or with its lease";
 
 /// The grant that a call without a lease may cause, once.
 pub(in crate::rules) fn lease_grant(call: &Call) -> Option<Call> {

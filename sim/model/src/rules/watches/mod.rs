@@ -29,7 +29,7 @@ const COMPACTED: Goal = ("watches that ended because of a compaction", 400);
 const CANCELED: Goal = ("watchers that their client canceled", 170);
 const DUPLICATE_IDS: Goal = ("duplicate watch ids", 50);
 const RESUMED_WITHIN: Goal = ("REST watches resumed within a revision", 50);
-const FORBIDDEN: Goal = ("watches that were forbidden", 70);
+const FORBIDDEN: Goal = ("watches denied", 70);
 pub(super) const GOALS: &[Goal] = &[
     EVENTS,
     REST_EVENTS,

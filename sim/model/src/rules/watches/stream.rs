@@ -21,7 +21,7 @@ pub(super) const MAKES_PROGRESS: &str = "after the faults, a watch receives its 
 pub(super) const CAUGHT_UP: Goal = ("resuming watchers that caught up", 800);
 pub(super) const LARGE_REVISIONS: Goal = ("watch responses from a revision of a hundred keys or more", 10);
 pub(super) const OVERTAKEN: Goal = ("watchers that a compaction overtook", 25);
-pub(super) const REVOKED: Goal = ("watches that ended with their right", 90);
+pub(super) const REVOKED: Goal = ("watches canceled by a revoked permission", 90);
 pub(super) const WOKEN: Goal = ("watches that a write woke after the faults", 150);
 
 /// A stream gets this many watchers whatever the memory limit.
@@ -78,7 +78,9 @@ impl<'a> StreamChecker<'a> {
                 if !events.is_empty() || is_fragment || (watcher.is_unfinished && !is_rest) {
                     return watcher.events(at_ns, revision, events, is_fragment);
                 }
-                require(watcher.create.progress_notify, ANSWERS_REQUESTS, || "it wants no notifications".into())?;
+                require(watcher.create.progress_notify, ANSWERS_REQUESTS, || {
+                    "it did not request notifications".into()
+                })?;
                 watcher.progress(at_ns, revision)?;
             }
             WatchResponse::Progress { revision } => self.progress(at_ns, revision)?,
@@ -115,7 +117,7 @@ impl<'a> StreamChecker<'a> {
                 ids.into_iter().try_for_each(|id| self.canceled(call.completed_ns, id, why))
             }
             Outcome::Rejected(why) => {
-                require(self.may_reject(why), ANSWERS_REQUESTS, || "no state rejects it so".into())
+                require(self.may_reject(why), ANSWERS_REQUESTS, || "no state justifies this rejection".into())
             }
             _ if !call.is_after_faults => Ok(()),
             Outcome::Ok(_) => {
@@ -266,7 +268,9 @@ impl<'a> StreamChecker<'a> {
         let is_revoked = context.authorizes(context.steps(context.first, at_ns), &watcher.create.range, Err(why));
         let is_too_large =
             why == Rejection::ResponseTooLarge && !watcher.create.fragment && context.has_little_memory();
-        require(is_revoked || is_too_large, ENDS_ON_REVOKE, || format!("nothing ends {:?} so", watcher.create))?;
+        require(is_revoked || is_too_large, ENDS_ON_REVOKE, || {
+            format!("nothing justifies canceling {:?}", watcher.create)
+        })?;
         self.coverage.add(REVOKED, is_revoked.into());
         self.watchers.remove(&id);
         Ok(())
