@@ -1,4 +1,8 @@
 //! The content of a disk, and every content that a power loss can leave.
+//!
+//! The disk of a simulated run (`quorate_sim::platform`) draws one outcome, and orders metadata as a journaling file
+//! system does. This medium enumerates outcomes, and assumes less: an unsynced rename may leave both names or neither,
+//! a write may survive although the truncation before it is lost, and any unsynced sector may be torn.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
