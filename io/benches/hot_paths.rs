@@ -26,8 +26,6 @@ use quorate_core::{Entry, LogId, NodeId, Payload, Vote};
 use quorate_kv::{self as kv, Document, Kv, KvCommand, Listing, PutCommand};
 use tokio::runtime::Runtime;
 
-type Store = StateMachineStore;
-
 const LOG: LogIdentity = LogIdentity { uuid: 1, node_id: NodeId(1) };
 const VALUE_BYTES: usize = 256;
 const KEYS: u64 = 10_000;
@@ -140,9 +138,9 @@ fn recovery_scan(bencher: Bencher<'_, '_>) {
 }
 
 /// A store in memory with all keys.
-fn filled(runtime: &Runtime) -> (Store, u64) {
+fn filled(runtime: &Runtime) -> (StateMachineStore, u64) {
     let (_, durable) = quorate::inside::watch::OrderedWatch::channel(None);
-    let opened = Store::open(
+    let opened = StateMachineStore::open(
         Jobs::start(&DynDisk::new(RealDisk), "apply"),
         StoreLocation::Memory,
         16 << 20,
@@ -154,7 +152,7 @@ fn filled(runtime: &Runtime) -> (Store, u64) {
     (store, KEYS)
 }
 
-fn apply(runtime: &Runtime, store: &mut Store, entries: Vec<Entry>) {
+fn apply(runtime: &Runtime, store: &mut StateMachineStore, entries: Vec<Entry>) {
     let entries = entries.into_iter().map(|entry| Ok((entry_to(entry).expect("a command"), None)));
     runtime.block_on(store.apply(stream::iter(entries.collect::<Vec<_>>()))).expect("memory does not fail");
 }

@@ -24,7 +24,6 @@ use crate::store::{FORMAT_2, StoreDirectory, StoreError, StoreView, Thresholds};
 use crate::tokio::{RealDisk, RealFile};
 
 pub type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
-pub type Store = StateMachineStore;
 pub type DurableSender = <OrderedWatch as Watch>::Sender<Option<LogId>>;
 
 /// A directory that is removed on drop.
@@ -295,7 +294,7 @@ pub fn manifest(snapshot: &Snapshot) -> Manifest {
 
 /// A store, and the sender of the log's durable index.
 pub struct Fixture {
-    pub store: Store,
+    pub store: StateMachineStore,
     pub durable: DurableSender,
 }
 

@@ -24,7 +24,7 @@ pub use self::etcd::{admit_reserved, etcd};
 pub use self::rest::dialect;
 pub(crate) use self::rest::with_metrics;
 use crate::observability::metrics::MetricsExporter;
-use crate::service::{EtcdSeal, Store, StoreOptions};
+use crate::service::{EtcdSeal, Service, StoreOptions};
 pub use crate::util::address::{Address, AddressError};
 
 /// The REST API, etcd's API and the web UI over `node`, whose state machine is [`quorate_kv::Kv`]. The router has no
@@ -65,7 +65,7 @@ pub fn app_with_seal(
     options: StoreOptions,
     seal: Option<EtcdSeal>,
 ) -> (Router, BoxFuture<'static, ()>) {
-    let store = Store::with_options(node, options);
+    let store = Service::with_options(node, options);
     if let Some(seal) = seal {
         store.set_etcd_seal(seal);
     }
@@ -74,7 +74,7 @@ pub fn app_with_seal(
 }
 
 /// Both APIs over a store that other routers may share. Also returns the gRPC methods among them.
-pub(crate) fn router(store: Store, limits: Limits) -> (Router, etcd::GrpcMethods) {
+pub(crate) fn router(store: Service, limits: Limits) -> (Router, etcd::GrpcMethods) {
     store.register_diagnostics();
     store.register_health();
     store.register_cutover();

@@ -34,7 +34,7 @@ pub(super) enum ClusterChange<'a> {
     Transfer(Option<&'a str>),
 }
 
-/// What the handle needs of [`service::Store`], of its node, and of its runtime.
+/// What the handle needs of [`service::Service`], of its node, and of its runtime.
 pub(super) trait Backend: Send + Sync {
     fn get(&self, request: RangeRequest) -> Pending<'_, Option<KeyValue>>;
     /// Also returns the current revision.
@@ -76,7 +76,7 @@ pub(super) trait Backend: Send + Sync {
     fn stopwatch(&self) -> Stopwatch;
 }
 
-impl Backend for service::Store {
+impl Backend for service::Service {
     fn get(&self, request: RangeRequest) -> Pending<'_, Option<KeyValue>> {
         pending(self, async move {
             let consistency = if request.serializable { Consistency::Stale } else { Consistency::Linearizable };
@@ -243,7 +243,7 @@ impl Backend for service::Store {
 }
 
 fn pending<'a, T>(
-    store: &'a service::Store,
+    store: &'a service::Service,
     request: impl Future<Output = Result<T, Error>> + Send + 'a,
 ) -> Pending<'a, T> {
     Box::pin(request.map(|result| result.map_err(|error| localize(error, store.node().is_ending()))))
@@ -265,7 +265,7 @@ async fn next_events(mut watch: WatchStream) -> Result<Option<(Vec<Event>, Watch
 }
 
 /// etcd's error for a compacted revision does not say where the history begins.
-async fn with_oldest_revision(store: &service::Store, error: Error, read: Consistency) -> Error {
+async fn with_oldest_revision(store: &service::Service, error: Error, read: Consistency) -> Error {
     if error != Error::Kv(KvError::Compacted) {
         return error;
     }

@@ -1,7 +1,7 @@
 //! The handle of the program that embeds the store: a third API over the service, beside REST and gRPC.
 //!
 //! ```text
-//! Store, Lease, Lock, Watch ─► dyn Backend ─► service::Store
+//! Store, Lease, Lock, Watch ─► dyn Backend ─► service::Service
 //! ```
 //!
 //! [`backend`] erases the platform, so an application has no type parameter and is compiled once for both production
@@ -66,7 +66,7 @@ pub trait Instance: Send + Sync {
 }
 
 impl Store {
-    pub(crate) fn new(service: &service::Store, instance: Arc<dyn Instance>) -> Self {
+    pub(crate) fn new(service: &service::Service, instance: Arc<dyn Instance>) -> Self {
         Self {
             backend: Arc::new(service.as_application()),
             instance,
@@ -125,6 +125,6 @@ impl fmt::Debug for Store {
 /// The handle of a node on any platform, whose state machine is [`quorate_kv::Kv`]. Also returns the store's background
 /// tasks, which run until the node stops.
 pub fn attach(node: Node, instance: Arc<dyn Instance>) -> (Store, BoxFuture<'static, ()>) {
-    let service = service::Store::new(node);
+    let service = service::Service::new(node);
     (Store::new(&service, instance), Box::pin(service.run_leader_tasks()))
 }

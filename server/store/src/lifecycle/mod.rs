@@ -35,7 +35,7 @@ use crate::http::{AcceptorTls, AuthRequired, HostPolicy, HttpServer, Routes};
 use crate::observability::metrics::{CountingKv, MetricsExporter, RouteSet};
 use crate::observability::request_log::RequestLog;
 use crate::service::memory::{MemoryShares, scale_to_memory};
-use crate::service::{self, EtcdSeal};
+use crate::service::{EtcdSeal, Service};
 use crate::util::address::Address;
 use crate::util::url::{Url, with_scheme};
 
@@ -44,8 +44,6 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(19);
 
 /// The routes of the program that embeds the store.
 pub(crate) type AppRoutes = Router<Store>;
-
-type Service = service::Store;
 
 /// A node whose listeners are bound, and which has not started yet.
 pub struct Bound {

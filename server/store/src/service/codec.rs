@@ -8,7 +8,7 @@ use quorate::inside::Runtime;
 use quorate::{Bytes, Reason};
 
 use super::memory::{PoolPressure, Reserved};
-use super::{Error, Result, Store};
+use super::{Error, Result, Service};
 
 /// A decoded request up to this size needs no reservation: the charge for its stream covers it.
 const UNRESERVED_BYTES: usize = 8 << 10;
@@ -25,7 +25,7 @@ pub(crate) fn json_structure_bytes(text: &[u8]) -> usize {
     768 * count(b'{') + 160 * count(b'[') + 96 * count(b',')
 }
 
-impl Store {
+impl Service {
     /// Decodes a request whose decoded size is about `bytes`.
     pub(crate) async fn decode<T: Send + 'static>(
         &self,

@@ -10,13 +10,13 @@ use quorate::inside::Runtime;
 use quorate::{Consistency, Reason, View};
 use quorate_kv::{KvCommand, MemberFlags, Retention, Settings, V6_ETCD_MIGRATION};
 
-use super::{Error, Idempotency, InitialSettings, Result, Store};
+use super::{Error, Idempotency, InitialSettings, Result, Service};
 
 /// The shortest and the longest pause between two attempts.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(20);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(1);
 
-impl Store {
+impl Service {
     /// Retries [`report_flags`](Self::report_flags) until it succeeds. Never returns.
     pub(super) async fn run_flag_report(&self) {
         let mut applied = self.node.applied();

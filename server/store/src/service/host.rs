@@ -3,7 +3,7 @@
 use quorate_kv::etcd::Scratch;
 use serde::{Deserialize, Serialize};
 
-use super::Store;
+use super::Service;
 
 /// The machine on which a node runs.
 pub(crate) trait HostInfo: Send + Sync {
@@ -44,7 +44,7 @@ pub struct VolumeSpace {
     pub data_bytes: u64,
 }
 
-impl Store {
+impl Service {
     /// Only the first call has an effect.
     pub(crate) fn set_host(&self, host: impl HostInfo + 'static) {
         self.host.get_or_init(|| Box::new(host));

@@ -1,6 +1,6 @@
 //! Lazy initialization: binds the store to this cluster, proposes its initial settings, and loads the member id.
 //!
-//! Reads take their state from [`Store::view`], which initializes the store first.
+//! Reads take their state from [`Service::view`], which initializes the store first.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,13 +10,13 @@ use quorate::inside::Runtime;
 use quorate::{Consistency, Reason, View};
 use quorate_kv::{KvCommand, Retention, Settings};
 
-use super::{Error, Idempotency, MemberTable, RequestPhase, Result, ServiceError, Store};
+use super::{Error, Idempotency, MemberTable, RequestPhase, Result, Service, ServiceError};
 
 /// How long a stale read waits for a write that this node has acknowledged.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-impl Store {
+impl Service {
     /// Reads a state whose history belongs to this cluster. Its revision is never 0, which means "now" to clients.
     pub(crate) async fn view(&self, consistency: Consistency) -> Result<View> {
         let last_write = self.last_write_index.load(Ordering::Acquire);

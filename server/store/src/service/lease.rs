@@ -13,7 +13,7 @@ use rand::Rng;
 
 use super::kv::ScanConsumer;
 use super::memory::Reserved;
-use super::{Error, Executed, Idempotency, Result, Store};
+use super::{Error, Executed, Idempotency, Result, Service};
 
 /// The memory of a listed id or key, excluding the key's bytes.
 const ITEM_BYTES: usize = 64;
@@ -33,7 +33,7 @@ pub(crate) struct LeaseDetails {
     pub(crate) keys: Vec<Bytes>,
 }
 
-impl Store {
+impl Service {
     /// Grants a lease with this id, or with a new one if `id` is 0. Returns the revision, the id and the TTL.
     pub(crate) async fn grant(&self, id: i64, ttl_s: i64, idempotency: &Idempotency) -> Result<(u64, i64, i64)> {
         let id = if id == 0 { Self::new_lease_id() } else { id };

@@ -1,9 +1,9 @@
-//! The service layer, like etcd's `etcdserver`: [`Store`] implements each operation once for all APIs, on any platform.
+//! The service layer, like etcd's `etcdserver`: [`Service`] implements each operation once for all APIs.
 //!
 //! ```text
-//! gRPC ─┐                           ┌─► writes:  Node::write(KvCommand)
-//!       ├─► Store: auth, validation ┼─► reads:   Node::read
-//! REST ─┘                           └─► watches: events of this node's state
+//! gRPC ─┐                             ┌─► writes:  Node::write(KvCommand)
+//!       ├─► Service: auth, validation ┼─► reads:   Node::read
+//! REST ─┘                             └─► watches: events of this node's state
 //! ```
 
 mod auth;
@@ -73,14 +73,14 @@ use self::memory::{MemoryPool, MemoryShares};
 use self::renewals::RenewalQueue;
 use self::watch::WatchHub;
 
-/// A node's store, bound to one caller: see [`auth`]. Every request clones it.
+/// The operations of a node's store, bound to one caller: see [`auth`]. Every request clones it.
 #[derive(Clone)]
-pub(crate) struct Store {
-    shared: Arc<SharedStore>,
+pub(crate) struct Service {
+    shared: Arc<SharedService>,
     context: CallerContext,
 }
 
-pub(crate) struct SharedStore {
+pub(crate) struct SharedService {
     node: Node,
     options: StoreOptions,
     host: OnceLock<Box<dyn HostInfo>>,
@@ -112,22 +112,22 @@ pub(crate) struct SharedStore {
     warned_compaction: AtomicU64,
 }
 
-impl Deref for Store {
-    type Target = SharedStore;
+impl Deref for Service {
+    type Target = SharedService;
 
-    fn deref(&self) -> &SharedStore {
+    fn deref(&self) -> &SharedService {
         &self.shared
     }
 }
 
-impl Store {
+impl Service {
     pub(crate) fn new(node: Node) -> Self {
         Self::with_options(node, StoreOptions::default())
     }
 
     pub(crate) fn with_options(node: Node, options: StoreOptions) -> Self {
         let memory = MemoryShares::of(options.budgets.memory_bytes);
-        let shared = SharedStore {
+        let shared = SharedService {
             node,
             options,
             host: OnceLock::new(),

@@ -3,7 +3,7 @@
 use quorate::Consistency;
 use quorate_kv::{KvCommand, Settings, Usage};
 
-use super::{Idempotency, Result, Store};
+use super::{Idempotency, Result, Service};
 
 /// The sizes of this node's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub(crate) struct StoreSizes {
     pub(crate) quota_bytes: u64,
 }
 
-impl Store {
+impl Service {
     /// Needs no leader.
     pub(crate) fn sizes(&self) -> StoreSizes {
         let file_bytes = self.node().store().file_bytes();

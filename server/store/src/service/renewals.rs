@@ -15,7 +15,7 @@ use quorate::Reason;
 use quorate::inside::{Runtime, lock};
 
 use super::auth::CallerContext;
-use super::{Error, Idempotency, Result, Store};
+use super::{Error, Idempotency, Result, Service};
 
 /// The maximum number of renewals in one write.
 pub(crate) const RENEWAL_BATCH_MAX: usize = 1_000;
@@ -81,7 +81,7 @@ impl RenewalQueue {
 }
 
 /// A batch that is not taken yet. If its runtime ends first, dropping it fails the renewals.
-struct PendingBatch(Option<Store>);
+struct PendingBatch(Option<Service>);
 
 impl PendingBatch {
     async fn run(mut self, is_complete: oneshot::Receiver<()>) {
@@ -125,7 +125,7 @@ fn into_writes(mut batch: Vec<Renewal>, leases_max: usize) -> Vec<Vec<Renewal>> 
 }
 
 /// Writes the renewals of one caller, and responds to them. Gives up when all of their streams have ended.
-async fn write(store: &Store, mut renewals: Vec<Renewal>) {
+async fn write(store: &Service, mut renewals: Vec<Renewal>) {
     let ids = Vec::from_iter(renewals.iter().flat_map(|renewal| &renewal.ids).copied());
     let leases = ids.len();
     let caller = store.with_context(renewals[0].context.clone());
@@ -149,7 +149,7 @@ async fn write(store: &Store, mut renewals: Vec<Renewal>) {
     }
 }
 
-impl Store {
+impl Service {
     /// As [`renew`](Self::renew), in one write with other renewals of the same caller. A permission error may concern
     /// one of those.
     pub(crate) async fn renew_batched(&self, ids: Vec<i64>) -> Renewed {
@@ -189,7 +189,7 @@ mod tests {
     #[tokio::test]
     async fn concurrent_renewals_of_one_caller_share_a_write_and_get_their_own_results() {
         let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
-        let store = Store::new(node.clone());
+        let store = Service::new(node.clone());
         for id in 1..=3 {
             store.grant(id, 100 * id, Idempotency::NONE).await.expect("it is granted");
         }

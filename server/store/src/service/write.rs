@@ -1,10 +1,10 @@
-//! The write path. Every API turns a request into a [`KvCommand`] and calls [`Store::execute`].
+//! The write path. Every API turns a request into a [`KvCommand`] and calls [`Service::execute`].
 //!
 //! ```text
 //! KvCommand ─► encode ─► idempotency key ─► caller ─► Node::write ─► log ─► Kv::apply ─► KvResponse ─► Executed
 //! ```
 //!
-//! `Store::write` in `auth/mod.rs` adds the caller, and `write_timed` in `diagnostics/timed.rs` calls the node.
+//! `Service::write` in `auth/mod.rs` adds the caller, and `write_timed` in `diagnostics/timed.rs` calls the node.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use quorate_kv::{IdempotentCommand, KvCommand, KvOutcome, KvResponse};
 
 use super::memory::Reserved;
 use super::uncancellable::uncancellable;
-use super::{Error, Idempotency, IdempotencyError, Result, Store};
+use super::{Error, Idempotency, IdempotencyError, Result, Service};
 
 /// How long a heavy write waits for those before it.
 const HEAVY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ pub(crate) struct Executed {
     pub(crate) lease: i64,
 }
 
-impl Store {
+impl Service {
     /// Commits and applies a command.
     pub(crate) async fn execute(&self, command: &KvCommand, idempotency: &Idempotency) -> Result<Executed> {
         if !command.starts_history() {

@@ -1,4 +1,4 @@
-//! The production files under test, and the part of `Store` that they use, on a [stand-in for the node](crate::node).
+//! The production files under test, and the part of `Service` that they use, on a [stand-in for the node](crate::node).
 
 #[path = "../../src/service/error.rs"]
 mod error;
@@ -32,14 +32,14 @@ use self::watch::WatchHub;
 use crate::node::{Node, View};
 
 #[derive(Clone)]
-pub(crate) struct Store {
+pub(crate) struct Service {
     node: Arc<Node>,
     hub: Arc<WatchHub>,
     options: StoreOptions,
     caller: Caller,
 }
 
-impl Store {
+impl Service {
     pub(crate) fn new(view: View, caller: Caller, step_rows: u64, watches_bytes: usize) -> Self {
         let budgets = Budgets { step: Work { rows: step_rows, bytes: 1 << 20 }, ..Budgets::default() };
         let node = Arc::new(Node::new(view));

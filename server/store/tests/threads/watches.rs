@@ -9,10 +9,9 @@ use quorate_kv::api::{Event, EventType};
 
 use crate::history::{Change, History, Step};
 use crate::service::Error;
+use crate::service::Service;
 use crate::service::watch::{EventFilter, WatchSpec, WatchStats, WatchStream, WatchSync, WatchUpdate, WatchWakeup};
 use crate::{explore_schedules, join, one_of, spawn};
-
-type Store = crate::service::Store;
 
 /// Long enough that a watcher which resumes with a small budget needs the catch-up task.
 const PAST: [Step; 3] = [Step::Put(&["a1", "a2", "a3", "b"]), Step::Put(&["a4", "a5"]), Step::Put(&["a1", "a6"])];
@@ -60,7 +59,7 @@ fn explore(steps: &[Step]) {
         // The small budgets split revisions, evict events from the cache, and merge runs.
         let step_rows = one_of(&[1, 4, 512]);
         let memory_bytes = one_of(&[4 << 10, 1 << 20]);
-        let store = Store::new(history.start.clone(), History::caller(), step_rows, memory_bytes);
+        let store = Service::new(history.start.clone(), History::caller(), step_rows, memory_bytes);
         let clients = [one_of(&[false, true]), false].map(|leaves_early| {
             let store = store.clone();
             let history = history.clone();
@@ -86,7 +85,7 @@ fn explore(steps: &[Step]) {
 
 /// Checks everything that a stream reports against the history.
 struct Client<'a> {
-    store: Store,
+    store: Service,
     history: &'a History,
     stream: WatchStream,
     watchers: BTreeMap<i64, Watcher>,
@@ -100,7 +99,7 @@ struct Watcher {
 }
 
 impl<'a> Client<'a> {
-    fn new(store: Store, history: &'a History) -> Self {
+    fn new(store: Service, history: &'a History) -> Self {
         Self { stream: WatchStream::new(store.clone()), store, history, watchers: BTreeMap::new() }
     }
 

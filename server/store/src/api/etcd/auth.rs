@@ -12,7 +12,7 @@ use super::messages::{
     UserChangePasswordRequest, UserGrantRoleRequest, UserNames, UserRevokeRoleRequest,
 };
 use super::routes::{ADMIN, GrpcRoutes};
-use crate::service::{Authz, Error, NewPassword, RootLockout, Store};
+use crate::service::{Authz, Error, NewPassword, RootLockout, Service};
 
 pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
     let routes = routes
@@ -89,7 +89,7 @@ fn add_roles(routes: GrpcRoutes) -> GrpcRoutes {
         })
 }
 
-async fn edit(store: Store, edit: AuthCommand) -> Result<HeaderOnly, Error> {
+async fn edit(store: Service, edit: AuthCommand) -> Result<HeaderOnly, Error> {
     store.edit_auth(edit).await.map(header_only)
 }
 

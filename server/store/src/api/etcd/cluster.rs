@@ -6,7 +6,7 @@ use super::messages::{
     Member, MemberAddRequest, MemberAddResponse, MemberId, MemberListRequest, MemberUpdateRequest, Members,
 };
 use super::routes::{ADMIN, GrpcRoutes};
-use crate::service::{Authz, MemberInfo, Store};
+use crate::service::{Authz, MemberInfo, Service};
 
 pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
     routes
@@ -31,7 +31,7 @@ pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
         })
 }
 
-fn members_response(store: &Store, all: Vec<MemberInfo>) -> Members {
+fn members_response(store: &Service, all: Vec<MemberInfo>) -> Members {
     let member = |info| {
         let MemberInfo { id, name, peer_urls, client_urls, is_learner, .. } = store.with_schemes(info);
         Member { id, name, peer_urls, client_urls, is_learner }

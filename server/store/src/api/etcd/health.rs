@@ -14,7 +14,7 @@ use serde_json::json;
 use super::gateway;
 use super::messages::{HealthRequest, HealthResponse};
 use super::routes::GrpcRoutes;
-use crate::service::{Authz, ServiceError, Store};
+use crate::service::{Authz, Service, ServiceError};
 
 const SERVING: i32 = 1;
 const NOT_SERVING: i32 = 2;
@@ -41,7 +41,7 @@ pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
         })
 }
 
-fn serving_status(store: &Store, service: &str) -> i32 {
+fn serving_status(store: &Service, service: &str) -> i32 {
     match service {
         "" if store.node().health().live.is_ok() => SERVING,
         "" => NOT_SERVING,
@@ -50,7 +50,7 @@ fn serving_status(store: &Store, service: &str) -> i32 {
 }
 
 /// `GET /health?serializable=true&exclude=NOSPACE`
-pub(super) async fn get(State(store): State<Store>, uri: Uri) -> Response {
+pub(super) async fn get(State(store): State<Service>, uri: Uri) -> Response {
     let (status, health, reason) = match check(&store, uri.query().unwrap_or_default()).await {
         Ok(()) => (StatusCode::OK, "true", String::new()),
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, "false", reason),
@@ -58,7 +58,7 @@ pub(super) async fn get(State(store): State<Store>, uri: Uri) -> Response {
     gateway::json(status, json!({ "health": health, "reason": reason }).to_string().into())
 }
 
-async fn check(store: &Store, query: &str) -> Result<(), String> {
+async fn check(store: &Service, query: &str) -> Result<(), String> {
     let has = |name: &str, value: &str| query.split('&').any(|pair| pair.split_once('=') == Some((name, value)));
     let consistency = if has("serializable", "true") { Consistency::Stale } else { Consistency::Linearizable };
     if consistency == Consistency::Linearizable && !store.node().has_leader() {

@@ -11,7 +11,7 @@ use super::messages::{
 use super::method::{CallMetadata, MessageStream};
 use super::routes::GrpcRoutes;
 use crate::service::memory::Reserved;
-use crate::service::{Authz, Error, Idempotency, LeaseDetails, RENEWAL_BATCH_MAX, Store};
+use crate::service::{Authz, Error, Idempotency, LeaseDetails, RENEWAL_BATCH_MAX, Service};
 
 pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
     routes
@@ -36,7 +36,7 @@ pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
 }
 
 async fn time_to_live(
-    store: Store,
+    store: Service,
     LeaseTimeToLiveRequest { id, keys }: LeaseTimeToLiveRequest,
 ) -> Result<Reserved<LeaseTimeToLiveResponse>, Error> {
     Ok(store.time_to_live(id, keys).await?.map(|LeaseDetails { header, lease, keys }| {
@@ -49,7 +49,7 @@ async fn time_to_live(
 /// Renews leases in request order. Pending requests are renewed together, because a client uses one stream for
 /// thousands of leases.
 fn keep_alive(
-    store: Store,
+    store: Service,
     _: CallMetadata,
     requests: MessageStream<LeaseId>,
 ) -> impl Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send {
@@ -75,7 +75,7 @@ fn keep_alive(
     renewed.try_flatten()
 }
 
-async fn renew(store: &Store, ids: &[i64]) -> Result<(u64, Vec<i64>), Error> {
+async fn renew(store: &Service, ids: &[i64]) -> Result<(u64, Vec<i64>), Error> {
     match store.renew_batched(ids.to_vec()).await {
         // The forbidden lease may be that of another stream.
         Err(Error::Permission(_)) => Box::pin(store.renew(ids.to_vec(), Idempotency::NONE)).await,
@@ -83,13 +83,13 @@ async fn renew(store: &Store, ids: &[i64]) -> Result<(u64, Vec<i64>), Error> {
     }
 }
 
-async fn renew_alone(store: &Store, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
+async fn renew_alone(store: &Service, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
     let renewed = store.renew(vec![id], Idempotency::NONE).await?;
     Ok(responses(store, vec![id], renewed).next().ok_or_else(Error::unexpected_response)?)
 }
 
 fn responses(
-    store: &Store,
+    store: &Service,
     ids: Vec<i64>,
     (revision, ttls): (u64, Vec<i64>),
 ) -> impl Iterator<Item = LeaseKeepAliveResponse> + use<> {

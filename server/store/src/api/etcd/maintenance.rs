@@ -8,7 +8,7 @@ use super::messages::{
 };
 use super::routes::{ADMIN, GrpcRoutes};
 use super::{STORAGE_VERSION, snapshot};
-use crate::service::{Authz, Error, MemberTable, RootCheck, Store};
+use crate::service::{Authz, Error, MemberTable, RootCheck, Service};
 use crate::util::version::ETCD_VERSION;
 
 const ACTIVATE: i32 = 1;
@@ -36,7 +36,7 @@ pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
         })
 }
 
-async fn status(store: Store, _: Empty) -> Result<StatusResponse, Error> {
+async fn status(store: Service, _: Empty) -> Result<StatusResponse, Error> {
     let view = store.view(Consistency::Stale).await?;
     let header = store.header_of(&view)?;
     let table = MemberTable::of(&view)?;
@@ -62,7 +62,7 @@ async fn status(store: Store, _: Empty) -> Result<StatusResponse, Error> {
     })
 }
 
-async fn alarm(store: Store, request: AlarmRequest) -> Result<AlarmResponse, Error> {
+async fn alarm(store: Service, request: AlarmRequest) -> Result<AlarmResponse, Error> {
     let AlarmRequest { action, member, alarm: kind } = request;
     let alarm = Alarm { member, kind };
     let audit = |action| store.start_audit(action, &format!("{} member={member:x}", alarm.name()));
@@ -79,7 +79,7 @@ async fn alarm(store: Store, request: AlarmRequest) -> Result<AlarmResponse, Err
     Ok(AlarmResponse { header: Some(header), alarms })
 }
 
-async fn hash(store: Store, HashRequest { revision }: HashRequest) -> Result<HashResponse, Error> {
+async fn hash(store: Service, HashRequest { revision }: HashRequest) -> Result<HashResponse, Error> {
     let (header, hash, compact_revision) = store.hash(revision).await?;
     let hash_revision = if revision > 0 { revision } else { header.revision };
     Ok(HashResponse { header: Some(header), hash, compact_revision, hash_revision })

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! /etcdserverpb.KV/Put ─► protobuf ─┐
-//!                                   ├─► method ─► kv, watch, lease, cluster, maintenance, auth, … ─► Store
+//!                                   ├─► method ─► kv, watch, lease, cluster, maintenance, auth, … ─► Service
 //! /v3/kv/put ───────────► gateway ──┘
 //! ```
 
@@ -39,7 +39,7 @@ use quorate::inside::Platform;
 pub(crate) use self::protobuf::GrpcMethods;
 use self::routes::GrpcRoutes;
 pub(crate) use self::status::panicked;
-use crate::service::Store;
+use crate::service::Service;
 use crate::util::version::ETCD_VERSION;
 
 const STORAGE_VERSION: &str = "3.6.0";
@@ -65,7 +65,7 @@ const STORAGE_VERSION: &str = "3.6.0";
 /// # }
 /// ```
 pub fn etcd<P: Platform>(node: Node<P>) -> Router {
-    let store = Store::new(node.erase());
+    let store = Service::new(node.erase());
     store.register_cutover();
     routes(store).0
 }
@@ -73,11 +73,11 @@ pub fn etcd<P: Platform>(node: Node<P>) -> Router {
 /// While `node` is the leader, admits the nodes for which etcd's `MemberAdd` has reserved an id. Runs until `node`
 /// stops. A program that serves [`etcd`] or [`app`](crate::api::app) itself must run this on every node.
 pub async fn admit_reserved<P: Platform>(node: Node<P>) {
-    Store::new(node.erase()).run_leader_tasks().await;
+    Service::new(node.erase()).run_leader_tasks().await;
 }
 
 /// The router, and its gRPC methods for a server that calls them directly.
-pub(crate) fn routes(store: Store) -> (Router, GrpcMethods) {
+pub(crate) fn routes(store: Service) -> (Router, GrpcMethods) {
     let services =
         [kv::add, watch::add, lease::add, cluster::add, maintenance::add, election::add, auth::add, health::add];
     let (router, methods) =

@@ -23,7 +23,7 @@ use super::status::{no_leader, panicked};
 use super::{gateway, protobuf};
 use crate::service::memory::Reserved;
 use crate::service::origin::ClientOrigin;
-use crate::service::{Authz, Error, RequestPhase, RootCheck, Store};
+use crate::service::{Authz, Error, RequestPhase, RootCheck, Service};
 
 /// Requires the role root, which the service checks in the state that it reads or changes.
 pub(super) const ADMIN: Authz = Authz::Root(RootCheck::Service);
@@ -85,14 +85,14 @@ impl<T: IntoReserved> IntoUnary for T {
 /// A router builder. Each method has a `name` in the current service, gateway `paths` below `/v3/`, and the `authz`
 /// that it requires.
 pub(super) struct GrpcRoutes {
-    store: Store,
+    store: Service,
     service: &'static str,
     router: Router,
     methods: GrpcMethods,
 }
 
 impl GrpcRoutes {
-    pub(super) fn new(store: Store) -> Self {
+    pub(super) fn new(store: Service) -> Self {
         let router = Router::new().route("/v3/{*unknown}", post(gateway::unknown));
         Self { store, service: "", router, methods: GrpcMethods(BTreeMap::new()) }
     }
@@ -107,7 +107,7 @@ impl GrpcRoutes {
         name: &str,
         paths: &[&str],
         authz: Authz,
-        handler: fn(Store, Q) -> F,
+        handler: fn(Service, Q) -> F,
     ) -> Self {
         self.unary_by_format(name, paths, authz, move |store, request, _| handler(store, request))
     }
@@ -122,7 +122,7 @@ impl GrpcRoutes {
         name: &str,
         paths: &[&str],
         authz: Authz,
-        handler: impl Fn(Store, Q, WireFormat) -> F + Copy + Send + Sync + 'static,
+        handler: impl Fn(Service, Q, WireFormat) -> F + Copy + Send + Sync + 'static,
     ) -> Self {
         let interceptor = self.interceptor(name, authz);
         let is_txn = name == "Txn";
@@ -160,7 +160,7 @@ impl GrpcRoutes {
         name: &str,
         paths: &[&str],
         authz: Authz,
-        handler: fn(Store, Q) -> S,
+        handler: fn(Service, Q) -> S,
     ) -> Self {
         self.streaming(name, paths, authz, move |store, _, mut requests: MessageStream<Q>| {
             let responses =
@@ -175,7 +175,7 @@ impl GrpcRoutes {
         name: &str,
         paths: &[&str],
         authz: Authz,
-        handler: impl Fn(Store, CallMetadata, MessageStream<Q>) -> S + Copy + Send + Sync + 'static,
+        handler: impl Fn(Service, CallMetadata, MessageStream<Q>) -> S + Copy + Send + Sync + 'static,
     ) -> Self {
         let interceptor = self.interceptor(name, authz);
         let call = move |head: CallHead| {
@@ -232,14 +232,14 @@ fn route(mut router: Router, grpc_path: &str, paths: &[&str], method: Arc<GrpcMe
 
 /// The checks before every call: a known leader if required, authorization, and the learner restriction.
 struct Interceptor {
-    store: Store,
+    store: Service,
     name: String,
     authz: Authz,
     allows_learner: bool,
 }
 
 impl Interceptor {
-    async fn authorize(&self, head: CallHead) -> Result<(Store, CallMetadata), Status> {
+    async fn authorize(&self, head: CallHead) -> Result<(Service, CallMetadata), Status> {
         let CallHead { mut metadata, credentials, origin, .. } = head;
         let node = self.store.node();
         if metadata.needs_leader && !node.has_leader() {

@@ -5,9 +5,9 @@ use tonic::Status;
 
 use super::STORAGE_VERSION;
 use super::messages::{Empty, SnapshotResponse};
-use crate::service::{SnapshotPiece, Store};
+use crate::service::{Service, SnapshotPiece};
 
-pub(super) fn send(store: Store, _: Empty) -> impl Stream<Item = Result<SnapshotResponse, Status>> + Send {
+pub(super) fn send(store: Service, _: Empty) -> impl Stream<Item = Result<SnapshotResponse, Status>> + Send {
     let responses = async move {
         let view = store.freshest_view().await?;
         let header = Some(store.header_of(&view)?);

@@ -23,7 +23,7 @@ use super::routes::GrpcRoutes;
 use super::status::no_leader;
 use crate::service::memory::Reserved;
 use crate::service::{
-    Authz, Error, EventFilter, ServiceError, Store, WatchSpec, WatchStream, WatchSync, WatchUpdate, WatchWakeup,
+    Authz, Error, EventFilter, Service, ServiceError, WatchSpec, WatchStream, WatchSync, WatchUpdate, WatchWakeup,
 };
 
 /// The minimum interval between checks for due progress notifications.
@@ -58,7 +58,7 @@ struct WatchSession {
 }
 
 fn serve(
-    store: Store,
+    store: Service,
     metadata: CallMetadata,
     requests: MessageStream<WatchRequest>,
 ) -> impl Stream<Item = Result<Reserved<WatchResponse>, Status>> + Send {

@@ -7,14 +7,14 @@ use serde::de::DeserializeOwned;
 
 use super::body::{parse_json, read_body};
 use crate::api::problem::Problem;
-use crate::service::Store;
+use crate::service::Service;
 
 pub(crate) type RestResult<T = Response> = Result<T, Problem>;
 
 #[derive(Clone)]
 pub(crate) struct RestApi {
     /// In a handler, the store acts on behalf of the authenticated caller.
-    pub(super) store: Store,
+    pub(super) store: Service,
     pub(super) limits: Limits,
 }
 

@@ -17,7 +17,7 @@ use super::query::QueryParams;
 use super::response::{document, with_read_headers, write_json};
 use super::store;
 use crate::api::problem::Problem;
-use crate::service::{Error, Store};
+use crate::service::{Error, Service};
 use crate::util::percent;
 
 /// A full listing is read and sent in chunks of about this size. Nothing else is held while the client reads.
@@ -67,7 +67,7 @@ fn parse_listing(query: &QueryParams) -> RestResult<(Listing, bool)> {
 }
 
 /// A page and its revision, from a store that may have no history.
-async fn unpinned(store: &Store, listing: &Listing, read: Consistency) -> RestResult<(u64, ListPage)> {
+async fn unpinned(store: &Service, listing: &Listing, read: Consistency) -> RestResult<(u64, ListPage)> {
     let view = store.read_keys(read, &item::prefix_range(&listing.prefix)).await?;
     store::query(&view, |_| ())?;
     let copy = listing.clone();
@@ -75,7 +75,7 @@ async fn unpinned(store: &Store, listing: &Listing, read: Consistency) -> RestRe
 }
 
 /// A page and its revision, at which further pages can be read.
-async fn pinned(store: &Store, listing: &Listing, read: Consistency) -> RestResult<(u64, ListPage)> {
+async fn pinned(store: &Service, listing: &Listing, read: Consistency) -> RestResult<(u64, ListPage)> {
     let copy = listing.clone();
     let range = item::prefix_range(&listing.prefix);
     let (current, page) = store.read_history(read, &range, move |state| copy.page(state)).await?;
@@ -83,7 +83,7 @@ async fn pinned(store: &Store, listing: &Listing, read: Consistency) -> RestResu
 }
 
 /// All keys at one revision. An error closes the connection and leaves the client with incomplete JSON.
-async fn list_all(store: Store, listing: Listing, read: Consistency, is_pinned: bool) -> RestResult {
+async fn list_all(store: Service, listing: Listing, read: Consistency, is_pinned: bool) -> RestResult {
     let (revision, page) = match if is_pinned { None } else { Some(unpinned(&store, &listing, read).await?) } {
         // A listing that fits into one chunk needs no history.
         Some((revision, page)) if page.next.is_none() => (revision, page),
@@ -109,7 +109,7 @@ async fn list_all(store: Store, listing: Listing, read: Consistency, is_pinned: 
 
 /// A full listing in progress. With a delimiter it scans the keys twice, because all items precede all groups.
 struct ListingStream {
-    store: Store,
+    store: Service,
     listing: Listing,
     /// Where the second pass begins.
     first_after: Option<Bytes>,

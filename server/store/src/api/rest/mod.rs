@@ -80,7 +80,7 @@ use self::response::uncached;
 use super::problem::{Problem, ProblemType};
 use super::ui;
 use crate::observability::metrics::{MetricsExporter, RouteSet};
-use crate::service::{Authz, RootCheck, Store};
+use crate::service::{Authz, RootCheck, Service};
 
 /// Adds `/metrics` and `/cluster/metrics` to a router, and counts the requests to all of its existing routes.
 pub(crate) fn with_metrics(router: Router, metrics: &MetricsExporter) -> Router {
@@ -99,7 +99,7 @@ pub(crate) fn with_metrics(router: Router, metrics: &MetricsExporter) -> Router 
 }
 
 /// The routes of the REST API and of the UI.
-pub(super) fn routes(store: Store, limits: Limits) -> Router {
+pub(super) fn routes(store: Service, limits: Limits) -> Router {
     let api = RestApi { store, limits };
     public_routes(&api)
         .merge(cluster_routes(&api))

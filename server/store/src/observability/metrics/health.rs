@@ -6,9 +6,9 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use quorate_kv::LastBackup;
 
 use super::page::MetricsPage;
-use crate::service::Store;
+use crate::service::Service;
 
-pub(super) fn write(page: &mut MetricsPage<'_>, store: &Store) -> fmt::Result {
+pub(super) fn write(page: &mut MetricsPage<'_>, store: &Service) -> fmt::Result {
     let space = store.host().and_then(|host| host.disk_space());
     let certificates = store.host().map(|host| host.certificates()).unwrap_or_default();
     let ends = certificates.iter().map(|one| (vec![("kind", one.kind.clone())], ConstGauge::new(one.until_s)));

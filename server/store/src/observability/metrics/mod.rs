@@ -38,7 +38,7 @@ use self::key_count::KeyCounter;
 use self::page::MetricsPage;
 use self::requests::RequestMetrics;
 use self::sampler::MetricReading;
-use crate::service::Store;
+use crate::service::Service;
 
 /// A node's metrics, for all its listeners. Clones share them.
 #[derive(Clone)]
@@ -48,7 +48,7 @@ pub(crate) struct MetricsExporter {
 }
 
 struct MetricSources {
-    store: Store,
+    store: Service,
     machine: Option<Arc<CountingKv>>,
     requests: Arc<RequestMetrics>,
     key_counter: KeyCounter,
@@ -57,7 +57,7 @@ struct MetricSources {
 
 impl MetricsExporter {
     /// `machine` is the state machine of the store's node. Without it, the counts of applied operations are omitted.
-    pub(crate) fn new(store: Store, machine: Option<Arc<CountingKv>>) -> Self {
+    pub(crate) fn new(store: Service, machine: Option<Arc<CountingKv>>) -> Self {
         let key_counter = KeyCounter::new(store.node().clone());
         let requests = Arc::new(RequestMetrics::new());
         let sources = Arc::new(MetricSources { store, machine, requests, key_counter, last_reading: Mutex::default() });
@@ -66,7 +66,7 @@ impl MetricsExporter {
         Self { sources, registry: Arc::new(registry) }
     }
 
-    pub(crate) fn store(&self) -> &Store {
+    pub(crate) fn store(&self) -> &Service {
         &self.sources.store
     }
 

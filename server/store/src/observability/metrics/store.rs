@@ -5,16 +5,16 @@ use std::fmt;
 use prometheus_client::metrics::gauge::ConstGauge;
 
 use super::page::MetricsPage;
-use crate::service::{Store, StoreSizes, WatchStats};
+use crate::service::{Service, StoreSizes, WatchStats};
 
-pub(super) fn write(page: &mut MetricsPage<'_>, store: &Store) -> fmt::Result {
+pub(super) fn write(page: &mut MetricsPage<'_>, store: &Service) -> fmt::Result {
     revisions(page, store)?;
     sizes(page, store.sizes())?;
     watches(page, store.watch_stats())
 }
 
-fn revisions(page: &mut MetricsPage<'_>, store: &Store) -> fmt::Result {
-    // Not `Store::view`, which starts the history.
+fn revisions(page: &mut MetricsPage<'_>, store: &Service) -> fmt::Result {
+    // Not `Service::view`, which starts the history.
     let state = store.node().store().view();
     let revision = quorate_kv::revision(&state);
     let compacted = quorate_kv::compacted(&state);

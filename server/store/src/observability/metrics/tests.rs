@@ -21,10 +21,10 @@ use tower::ServiceExt;
 use super::{CountingKv, MetricsExporter, RouteSet};
 use crate::api::problem::BodyReadError;
 use crate::api::{router, with_metrics};
-use crate::service::{EventFilter, Store, WatchSpec, WatchStream};
+use crate::service::{EventFilter, Service, WatchSpec, WatchStream};
 
 struct Server {
-    store: Store,
+    store: Service,
     metrics: MetricsExporter,
     app: Router,
 }
@@ -34,7 +34,7 @@ impl Server {
         let machine = Arc::new(CountingKv::default());
         let node = Node::start(NodeConfig::in_memory("n1"), machine.clone()).await.expect("it starts");
         node.ready().await.expect("it leads");
-        let store = Store::new(node);
+        let store = Service::new(node);
         let metrics = MetricsExporter::new(store.clone(), Some(machine));
         Self { app: with_metrics(router(store.clone(), Limits::default()).0, &metrics), store, metrics }
     }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use quorate_kv::auth::{Caller, NAME_BYTES_MAX};
 use serde::Serialize;
 
-use crate::service::{Result, Store};
+use crate::service::{Result, Service};
 
 const SUBJECT_BYTES_MAX: usize = 1024;
 
@@ -33,7 +33,7 @@ pub struct AuditEvent<'a> {
     error: Option<&'a str>,
 }
 
-impl Store {
+impl Service {
     /// Only the first call has an effect.
     pub(crate) fn set_auditor(&self, auditor: Box<dyn Auditor>) {
         self.auth.auditor.get_or_init(|| auditor);
@@ -70,7 +70,7 @@ impl Store {
 
 /// An event in flight. It is recorded on drop, so a client cannot avoid the audit log by disconnecting.
 pub(crate) struct PendingAudit {
-    store: Store,
+    store: Service,
     action: String,
     subject: String,
     error: Option<String>,

@@ -11,7 +11,7 @@ use quorate_kv::auth::{AuthStatus, Caller, PermissionError, Proof, User};
 
 use super::AuthView;
 use super::token::AuthToken;
-use crate::service::{Error, Result, ServiceError, Store};
+use crate::service::{Error, Result, Service, ServiceError};
 
 /// A request's credentials. Deliberately not `Debug`.
 pub(crate) enum Credentials {
@@ -42,7 +42,7 @@ impl Credentials {
     }
 }
 
-impl Store {
+impl Service {
     /// Verifies a password, and issues a token.
     pub(crate) async fn login(&self, name: &str, password: &str) -> Result<String> {
         let AuthView { view, is_confirmed } = self.auth_view().await?;

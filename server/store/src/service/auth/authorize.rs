@@ -12,7 +12,7 @@ use super::CallerContext;
 use super::authenticate::Credentials;
 use super::token::AuthToken;
 use crate::service::origin::ClientOrigin;
-use crate::service::{Error, Result, Store};
+use crate::service::{Error, Result, Service};
 
 /// How long a request waits for the root user to be created.
 const ROOT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,13 +36,13 @@ pub(crate) enum Authz {
 pub(crate) enum RootCheck {
     /// In the operation, against the state that it reads or changes.
     Service,
-    /// In [`Store::authorize`], against the newest state quickly available: the route works without a quorum.
+    /// In [`Service::authorize`], against the newest state quickly available: the route works without a quorum.
     Node,
-    /// In [`Store::authorize`], against a state that a quorum confirms.
+    /// In [`Service::authorize`], against a state that a quorum confirms.
     Quorum,
 }
 
-impl Store {
+impl Service {
     /// Returns the store for a request whose caller satisfies `authz`. The audit log calls the route `name`.
     pub(crate) async fn authorize(
         &self,

@@ -1,12 +1,12 @@
 //! Authentication and authorization (RBAC) of requests. The rules are in [`quorate_kv::auth`].
 //!
 //! ```text
-//! API ─► Store::authorize(authz, credentials) ─► a Store for the caller ─► writes: signed, authorized in apply
-//!        sessions ◄─ tokens, passwords ◄─ login throttle                   reads: authorized in their own view
+//! API ─► Service::authorize(authz, credentials) ─► a Service for the caller ─► writes: signed, authorized in apply
+//!        sessions ◄─ tokens, passwords ◄─ login throttle                       reads: authorized in their own view
 //! ```
 //!
-//! Every route declares its [`Authz`], and its handler gets only the store that [`Store::authorize`] returns. Any other
-//! store is anonymous.
+//! Every route declares its [`Authz`], and its handler gets only the service that [`Service::authorize`] returns. Any
+//! other service is anonymous.
 
 mod audit;
 mod authenticate;
@@ -39,7 +39,7 @@ use self::login_throttle::LoginThrottle;
 use self::password::PasswordPool;
 use self::sessions::SessionCache;
 use super::origin::ClientOrigin;
-use super::{Error, Result, Store};
+use super::{Error, Result, Service};
 
 /// How long a node waits for the leader to confirm the permissions, before it uses its local state.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
@@ -102,7 +102,7 @@ struct AuthView {
     is_confirmed: bool,
 }
 
-impl Store {
+impl Service {
     /// The same store, for the node's own operations.
     pub(super) fn as_node(&self) -> Self {
         self.with_context(CallerContext { caller: Some(Arc::new(Caller::Node)), ..CallerContext::default() })

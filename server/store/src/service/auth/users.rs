@@ -15,7 +15,7 @@ use quorate_kv::auth::{
 };
 
 use super::password::{NewPassword, random};
-use crate::service::{Error, Result, ServiceError, Store};
+use crate::service::{Error, Result, Service, ServiceError};
 use crate::util::percent;
 
 const SECRET_BYTES: usize = 32;
@@ -37,7 +37,7 @@ pub(crate) enum RootLockout {
     Warn,
 }
 
-impl Store {
+impl Service {
     /// Whether authentication is enabled. This is public.
     pub(crate) async fn auth_status(&self) -> Result<(ResponseHeader, AuthStatus)> {
         let view = self.auth_view().await?.view;

@@ -8,19 +8,19 @@ use quorate::inside::Runtime;
 use quorate::{Consistency, SnapshotParts, View};
 use quorate_kv::{KvCommand, LastBackup};
 
-use crate::service::{Idempotency, Result, Store};
+use crate::service::{Idempotency, Result, Service};
 
 /// How long the end of a backup waits for its record, so that the client's next command sees it.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Records a backup once it has been sent.
 pub(crate) struct BackupRecorder {
-    store: Store,
+    store: Service,
     /// `None` if the wall-clock time is unknown.
     backup: Option<LastBackup>,
 }
 
-impl Store {
+impl Service {
     /// See [`Node::backup`](quorate::Node::backup).
     pub(crate) async fn backup(&self, consistency: Consistency) -> Result<(SnapshotParts, BackupRecorder)> {
         let recorder = match self.host() {

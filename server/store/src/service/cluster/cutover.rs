@@ -17,7 +17,7 @@ use quorate_kv::{Cutover, KvCommand, MemberRegistry};
 
 use super::fanout::FanoutTopic;
 use crate::service::limiter::WorkLimiter;
-use crate::service::{Error, Idempotency, Result, Store};
+use crate::service::{Error, Idempotency, Result, Service};
 
 /// A query whose effect is the seal. The response is an error message, if any.
 const SEAL: FanoutTopic = FanoutTopic { name: "seal", needs_root: false };
@@ -51,7 +51,7 @@ impl CutoverState {
     }
 }
 
-impl Store {
+impl Service {
     /// Call it before the router is built: until then a node does not report that it has sealed its files.
     pub(crate) fn set_etcd_seal(&self, seal: EtcdSeal) {
         self.cutover.seal.get_or_init(|| seal);

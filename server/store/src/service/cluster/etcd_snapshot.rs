@@ -9,7 +9,7 @@ use quorate_kv::etcd::{EtcdError, Scratch, SnapshotWriter};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::backup::BackupRecorder;
-use crate::service::{Error, Result, Store};
+use crate::service::{Error, Result, Service};
 
 /// How many snapshots a node writes at a time. Each pins a view, and sorts with up to 48 MiB.
 pub(crate) const ETCD_SNAPSHOTS_MAX: usize = 4;
@@ -32,7 +32,7 @@ pub(crate) struct SnapshotPiece {
     pub(crate) remaining_bytes: u64,
 }
 
-impl Store {
+impl Service {
     /// The snapshot of a view. This scans all keys first.
     pub(crate) async fn etcd_snapshot(&self, view: View) -> Result<(SnapshotPieces, BackupRecorder)> {
         self.permissions(&view)?.root()?;

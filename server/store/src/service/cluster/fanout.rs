@@ -12,7 +12,7 @@ use quorate_kv::auth::{Caller, Permissions};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::service::Store;
+use crate::service::Service;
 
 /// The timeout for each member. A hung member delays the query by this much.
 const FANOUT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -39,7 +39,7 @@ pub(crate) struct MemberResponse<A> {
     pub(crate) result: Result<A, FanoutError>,
 }
 
-impl Store {
+impl Service {
     /// Registers this node's handler for a topic, for as long as the store lives. The handler must not hold a clone of
     /// the store or the node: they would never be dropped.
     pub(crate) fn register_query<Q, F>(

@@ -11,7 +11,7 @@ use quorate::Consistency;
 use quorate::inside::{Moment, Runtime};
 use quorate_kv::auth::AuthCommand;
 
-use crate::service::{MemberTable, Result, Store};
+use crate::service::{MemberTable, Result, Service};
 
 /// The shortest pause between two rounds of maintenance.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -25,7 +25,7 @@ struct OpenSlots {
     errors: BTreeSet<String>,
 }
 
-impl Store {
+impl Service {
     /// Runs until the node stops.
     pub(crate) async fn run_leader_tasks(self) {
         let store = self.as_node();
@@ -77,7 +77,7 @@ impl Store {
 
     /// Admits the nodes of reserved slots, and removes those whose slots are gone.
     async fn fill_slots(&self) -> Result<OpenSlots> {
-        // Not `Store::view`: a store that gets only REST requests keeps no history.
+        // Not `Service::view`: a store that gets only REST requests keeps no history.
         let view = self.node.read(Consistency::Stale).await?;
         if self.options.initial.is_some() && !self.load_identity(&view)? {
             // The initial settings had to wait until all members were upgraded.

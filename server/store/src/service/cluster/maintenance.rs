@@ -8,9 +8,9 @@ use quorate::{Consistency, DefragmentError, StateRef, View};
 use quorate_kv::Alarm;
 use quorate_kv::api::ResponseHeader;
 
-use crate::service::{Error, MemberTable, Result, Store};
+use crate::service::{Error, MemberTable, Result, Service};
 
-impl Store {
+impl Service {
     /// All alarms known to this node.
     pub(crate) fn alarms(&self, view: &View) -> Result<BTreeSet<Alarm>> {
         let table = MemberTable::of(view)?;

@@ -9,7 +9,7 @@ use quorate::inside::{Moment, Runtime, lock};
 use quorate::{Consistency, StateRef};
 use quorate_kv::UsageByPrefix;
 
-use crate::service::{Result, Store};
+use crate::service::{Result, Service};
 
 /// Growth is measured over this window, unless the process or the history is younger.
 const WINDOW: Duration = Duration::from_secs(3600);
@@ -59,7 +59,7 @@ impl RevisionSamples {
     }
 }
 
-impl Store {
+impl Service {
     /// Samples the revision periodically. Without this task, only requests for the growth take samples.
     pub(crate) async fn sample_revisions(self) {
         loop {

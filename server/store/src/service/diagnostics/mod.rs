@@ -21,12 +21,12 @@ pub(crate) use self::phase::RequestPhase;
 pub(super) use self::samples::SampleRing;
 pub(crate) use self::samples::{METRIC_SAMPLE_INTERVAL, MetricSample, SampleColumns};
 pub use self::writers::UnknownWriter;
-use super::Store;
+use super::Service;
 use super::cluster::{FanoutResult, FanoutTopic};
 
 const CLIENTS_TOPIC: FanoutTopic = FanoutTopic { name: "clients", needs_root: true };
 
-impl Store {
+impl Service {
     /// Sets the observer that the store reports its work to. Without one, the store knows nothing about clients.
     pub(crate) fn set_observer(&self, observer: Arc<dyn RequestObserver>) {
         self.observer.get_or_init(|| observer);

@@ -11,7 +11,7 @@ use openraft_rt::Instant;
 use quorate::inside::{Moment, lock};
 use serde::{Deserialize, Serialize};
 
-use crate::service::Store;
+use crate::service::Service;
 use crate::service::cluster::{FanoutResult, FanoutTopic};
 
 pub(crate) const METRIC_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -71,7 +71,7 @@ impl SampleRing {
     }
 }
 
-impl Store {
+impl Service {
     pub(super) fn register_metric_samples(&self) {
         self.register_query(SAMPLES_TOPIC, |store: Self, (): ()| async move { store.metric_samples.read() });
     }

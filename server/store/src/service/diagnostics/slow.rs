@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::observer::{LeaderPhases, RequestObserver, SlowRequest};
 use super::phase::{PhaseTime, RequestPhase};
-use crate::service::Store;
+use crate::service::Service;
 use crate::service::cluster::{FanoutResult, FanoutTopic};
 
 const SLOW_TOPIC: FanoutTopic = FanoutTopic { name: "slow", needs_root: true };
@@ -19,7 +19,7 @@ struct MemberSlowLog {
     forwarded: Vec<(u64, Vec<PhaseTime>)>,
 }
 
-impl Store {
+impl Service {
     pub(super) fn register_slow_log(&self) {
         self.register_query(SLOW_TOPIC, |store: Self, (): ()| async move {
             let writes = store.node.slow_forwarded().writes().into_iter();

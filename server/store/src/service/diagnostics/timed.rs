@@ -10,9 +10,9 @@ use quorate_kv::{KvCommand, KvOutcome};
 
 use super::observer::{RequestObserver, WriteEffect};
 use super::phase::RequestPhase;
-use crate::service::Store;
+use crate::service::Service;
 
-impl Store {
+impl Service {
     /// As [`Node::write`](quorate::Node::write).
     pub(crate) async fn write_timed(&self, command: Bytes) -> Result<Written, WriteError> {
         let timer = self.timer(RequestPhase::Writes);
@@ -94,7 +94,7 @@ fn certainly_changed(request: &TxnRequest, succeeded: bool) -> Option<&[u8]> {
     })
 }
 
-/// See [`Store::timer`].
+/// See [`Service::timer`].
 pub(crate) struct PhaseTimer<'a> {
     phase: RequestPhase,
     running: Option<(&'a dyn RequestObserver, Moment)>,
@@ -115,7 +115,7 @@ impl Drop for PhaseTimer<'_> {
 }
 
 struct TimedWrite<'a> {
-    store: &'a Store,
+    store: &'a Service,
     stopwatch: Stopwatch,
     timer: PhaseTimer<'a>,
 }

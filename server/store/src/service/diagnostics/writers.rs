@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::observer::{RevisionWriter, WRITERS_MAX};
 use crate::service::cluster::{FanoutResult, FanoutTopic};
-use crate::service::{Result, Store};
+use crate::service::{Result, Service};
 use crate::util::units::lease_text;
 
 const WRITERS_TOPIC: FanoutTopic = FanoutTopic { name: "writers", needs_root: true };
@@ -36,7 +36,7 @@ struct MemberWriters {
 /// The responses of all members, with their names.
 type ClusterWriters = FanoutResult<(String, MemberWriters)>;
 
-impl Store {
+impl Service {
     pub(super) fn register_writers(&self) {
         self.register_query(WRITERS_TOPIC, |store: Self, revisions: Vec<u64>| async move {
             let begins_after = store.observer().map(|_| store.revision_samples.first().unwrap_or(u64::MAX));

@@ -11,7 +11,7 @@ use quorate_kv::{LastBackup, MemberRegistry};
 use serde::{Deserialize, Serialize};
 
 use super::facts::{ClusterFacts, MemberFacts, OLDER_VERSION};
-use crate::service::Store;
+use crate::service::Service;
 use crate::service::cluster::{FanoutTopic, MemberResponse};
 use crate::service::host::{CertValidity, VolumeSpace};
 
@@ -42,7 +42,7 @@ pub(super) struct MemberReport {
     certificates: Vec<CertValidity>,
 }
 
-impl Store {
+impl Service {
     pub(super) async fn health_report(self) -> MemberReport {
         let store = self.clone();
         let probe = move || store.host().map(|host| (host.disk_space(), host.certificates()));

@@ -21,12 +21,12 @@ pub use self::response::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth
 use self::facts::ClusterFacts;
 use self::gather::TOPIC;
 use self::response::{DiskStatus, QuotaStatus};
-use super::Store;
+use super::Service;
 use super::host::{CertValidity, VolumeSpace};
 use crate::util::units;
 use crate::util::url::with_scheme;
 
-impl Store {
+impl Service {
     /// Registers this node's handler for health queries.
     pub(crate) fn register_health(&self) {
         self.register_query(TOPIC, |store, ()| store.health_report());

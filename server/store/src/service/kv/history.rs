@@ -9,7 +9,7 @@ use quorate::inside::Runtime;
 use quorate_kv::api::ResponseHeader;
 use quorate_kv::{KvCommand, KvError, Retention};
 
-use crate::service::{Error, Idempotency, Result, Store};
+use crate::service::{Error, Idempotency, Result, Service};
 
 /// The interval between checks whether a compaction is complete.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -22,7 +22,7 @@ pub(crate) struct HistoryStatus {
     pub(crate) retention: Retention,
 }
 
-impl Store {
+impl Service {
     pub(crate) async fn history(&self) -> Result<HistoryStatus> {
         let view = self.node.read(Consistency::Linearizable).await?;
         Ok(view.query(|state| HistoryStatus {

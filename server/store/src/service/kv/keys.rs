@@ -5,9 +5,9 @@ use quorate_core::StateRef;
 use quorate_kv::api::{DeleteRangeRequest, DeleteRangeResponse, Request, Response, TxnRequest, TxnResponse};
 use quorate_kv::{KeyRange, KvCommand, KvError, ListPage, Listing, PutCommand};
 
-use crate::service::{Error, Executed, Idempotency, Result, Store};
+use crate::service::{Error, Executed, Idempotency, Result, Service};
 
-impl Store {
+impl Service {
     /// Puts one key. A new lease gets its id here.
     pub(crate) async fn put(&self, mut put: PutCommand, idempotency: &Idempotency) -> Result<Executed> {
         put.request.check()?;

@@ -1,6 +1,6 @@
 //! The key-value operations: puts, deletes, ranges, transactions, and compaction of the MVCC history.
 //!
-//! Writes go through [`Store::execute`](super::Store::execute). Reads of unknown size go through [`scans`], which
+//! Writes go through [`Service::execute`](super::Service::execute). Reads of unknown size go through [`scans`], which
 //! bounds their time and memory.
 
 mod history;

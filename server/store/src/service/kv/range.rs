@@ -10,7 +10,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::scans::ScanConsumer;
 use crate::service::memory::{PoolPressure, Reserved};
-use crate::service::{Error, Result, Store};
+use crate::service::{Error, Result, Service};
 
 pub(crate) const PINNED_VIEWS_MAX: usize = 2;
 
@@ -40,7 +40,7 @@ enum RangeScan {
     Large(Box<MeasuredRange>),
 }
 
-impl Store {
+impl Service {
     pub(crate) fn range(&self, request: RangeRequest) -> impl Future<Output = Result<Reserved<RangeResponse>>> {
         self.range_for(ScanConsumer::Request, request)
     }

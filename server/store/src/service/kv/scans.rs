@@ -19,7 +19,7 @@ use quorate_kv::Reserve;
 
 use crate::service::limiter::WorkLimiter;
 use crate::service::memory::{MemoryPool, PoolPressure, Reservation, Reserved};
-use crate::service::{Error, RequestPhase, Result, Store};
+use crate::service::{Error, RequestPhase, Result, Service};
 
 /// How long a large read waits for memory, and how long the large response to a write does.
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -70,7 +70,7 @@ fn next_reservation(needed: usize, pool_bytes: usize) -> usize {
     if needed > pool_bytes / 4 * 3 { pool_bytes } else { (needed * 4).min(needed + (pool_bytes - needed) / 2) }
 }
 
-impl Store {
+impl Service {
     /// Runs a read whose result is small.
     pub(crate) async fn query<T: Send + 'static>(
         &self,

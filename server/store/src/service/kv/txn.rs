@@ -9,7 +9,7 @@ use quorate_kv::{KvCommand, KvError, KvOutcome, Reserve};
 
 use super::scans::ScanConsumer;
 use crate::service::memory::Reserved;
-use crate::service::{Error, Executed, Idempotency, Result, Store};
+use crate::service::{Error, Executed, Idempotency, Result, Service};
 
 /// A scan also skips the storage engine's tombstones since its last commit. They differ between replicas, so only the
 /// node can count them: it allows this multiple of the budget's rows.
@@ -18,7 +18,7 @@ const TOMBSTONE_FACTOR: u64 = 10;
 /// How a transaction reads: [`quorate_kv::read_txn_within`], or with a further limit.
 type TxnReadFn = fn(&dyn StateRef, &TxnRequest, Reserve<'_>) -> Result<TxnResponse, KvError>;
 
-impl Store {
+impl Service {
     /// A transaction of etcd's API.
     pub(crate) async fn txn_reserved(&self, request: TxnRequest) -> Result<Reserved<TxnResponse>> {
         self.run_txn(request, Idempotency::NONE, |state, txn, reserve| quorate_kv::read_txn_within(state, txn, reserve))

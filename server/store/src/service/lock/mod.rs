@@ -21,7 +21,7 @@ pub(crate) use self::queue::{ElectionObserver, LOCK_TTL_S, LockKey};
 use self::queue::{first_key_range, range_results, txn};
 use self::state::LockState;
 use super::uncancellable::uncancellable;
-use super::{Error, Idempotency, Result, Store};
+use super::{Error, Idempotency, Result, Service};
 
 /// How long a disconnected client's entry is kept, if the client can retry.
 const RETRY_GRACE: Duration = Duration::from_secs(3);
@@ -66,7 +66,7 @@ pub(crate) enum LockOutcome {
     Lost,
 }
 
-impl Store {
+impl Service {
     /// Waits for a lock. If the caller stops waiting, its entry is removed.
     pub(crate) async fn lock(&self, request: LockRequest, idempotency: &Idempotency) -> Result<LockOutcome> {
         let request_id = idempotency.request_id(self.caller());
@@ -123,7 +123,7 @@ impl LockRequest {
 
 /// `request_id` is the same for all retries of a request, if it can have any.
 async fn serve(
-    store: Store,
+    store: Service,
     request: LockRequest,
     request_id: Option<u64>,
     mut client: oneshot::Sender<Result<LockOutcome>>,
@@ -164,7 +164,7 @@ async fn serve(
 }
 
 /// Never returns. A client cannot renew a lease whose id it has not received.
-async fn keep_alive(store: &Store, lease: i64, ttl_s: i64, is_needed: bool, is_inherited: bool) {
+async fn keep_alive(store: &Service, lease: i64, ttl_s: i64, is_needed: bool, is_inherited: bool) {
     if !is_needed {
         return std::future::pending().await;
     }
@@ -181,7 +181,7 @@ async fn keep_alive(store: &Store, lease: i64, ttl_s: i64, is_needed: bool, is_i
 
 /// One request's view of its queue entry.
 struct LockWaiter<'a> {
-    store: &'a Store,
+    store: &'a Service,
     lock_key: LockKey,
     holder: Bytes,
     ttl_s: i64,
@@ -195,7 +195,7 @@ struct LockWaiter<'a> {
 
 impl<'a> LockWaiter<'a> {
     /// Appends an entry to the queue, or takes over the existing entry and its lease.
-    async fn enqueue(store: &'a Store, request: &LockRequest, request_id: Option<u64>) -> Result<Self> {
+    async fn enqueue(store: &'a Service, request: &LockRequest, request_id: Option<u64>) -> Result<Self> {
         let (lease, ttl_s, owns_lease) = match request.lease {
             LockLease::Existing(id) => {
                 (id, store.time_to_live(id, false).await?.value.lease.ok_or(KvError::LeaseNotFound)?.0.ttl_s, false)

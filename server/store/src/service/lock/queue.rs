@@ -14,7 +14,7 @@ use quorate_kv::{KeyRange, KvError};
 
 use crate::service::kv::ScanConsumer;
 use crate::service::{
-    Error, EventFilter, Idempotency, Result, ServiceError, Store, WatchSpec, WatchStream, WatchUpdate, WatchWakeup,
+    Error, EventFilter, Idempotency, Result, Service, ServiceError, WatchSpec, WatchStream, WatchUpdate, WatchWakeup,
 };
 
 /// The TTL of the lease granted to a client that brings none.
@@ -30,7 +30,7 @@ pub(crate) struct LockKey {
     pub(crate) lease: i64,
 }
 
-impl Store {
+impl Service {
     /// Waits until this lease's key is first in its queue; `None` if it is deleted. An existing key keeps its position.
     pub(crate) async fn campaign(
         &self,
@@ -140,7 +140,7 @@ impl LockKey {
 
 /// Removes an entry when its client stops waiting, unless it is first by then: the client may have retried at another
 /// node, and hold the lock.
-struct DequeueOnDrop(Option<(Store, LockKey)>);
+struct DequeueOnDrop(Option<(Service, LockKey)>);
 
 impl Drop for DequeueOnDrop {
     fn drop(&mut self) {
@@ -154,7 +154,7 @@ impl Drop for DequeueOnDrop {
 
 /// Follows the head of a queue: every holder, and each of its values.
 pub(crate) struct ElectionObserver {
-    store: Store,
+    store: Service,
     name: Bytes,
     /// `None` at first, and after a compaction has overtaken the watch.
     watch: Option<WatchStream>,
@@ -163,7 +163,7 @@ pub(crate) struct ElectionObserver {
 }
 
 impl ElectionObserver {
-    pub(crate) fn new(store: Store, name: Bytes) -> Self {
+    pub(crate) fn new(store: Service, name: Bytes) -> Self {
         Self { store, name, watch: None, events: VecDeque::new(), holder: None }
     }
 

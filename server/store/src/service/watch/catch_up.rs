@@ -16,7 +16,7 @@ use quorate_kv::Revision;
 use super::mailbox::ChangeRun;
 use super::matcher::Matcher;
 use super::subscription::{Subscription, WatchSpec, WatcherKey};
-use crate::service::{Result, Store};
+use crate::service::{Result, Service};
 use crate::sync::{Mutex, lock};
 
 /// How long a scan waits while the state is unreadable.
@@ -28,7 +28,7 @@ type CatchUp = (Arc<Subscription>, RangeInclusive<u64>);
 /// The watchers that the catch-up task has not taken yet; `None` while that task is not running.
 pub(super) type CatchUpQueue = Mutex<Option<Vec<CatchUp>>>;
 
-impl Store {
+impl Service {
     /// A watcher's runs from its start revision to that of the view, if they are quick to find.
     pub(super) async fn find_history(&self, view: &View, watcher: WatchSpec) -> Result<Option<Vec<ChangeRun>>> {
         let budgets = self.options.budgets;
@@ -74,7 +74,7 @@ fn history_of_keys(state: &dyn StateRef, watcher: &WatchSpec, limit: Work) -> Op
 }
 
 /// The catch-up task. It runs one step at a time, on a blocking thread.
-async fn run(store: Store) {
+async fn run(store: Service) {
     let hub = &store.hub;
     let limit = store.options().budgets.batch();
     let mut scan = CatchUpScan::default();

@@ -11,7 +11,7 @@ use quorate_kv::{KeyRange, KvError};
 
 use super::batch::revision_of;
 use super::{EventFilter, WatchSpec, WatchStream, WatchSync, WatchUpdate, WatchWakeup};
-use crate::service::{Error, Result, Store};
+use crate::service::{Error, Result, Service};
 
 /// A client gets a message at least this often, so that it can tell an idle store from a dead connection.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
@@ -38,7 +38,7 @@ pub(crate) struct EventFeed {
 impl EventFeed {
     /// Starts after a cursor, or after the current revision. Also returns the current revision.
     pub(crate) async fn open(
-        store: &Store,
+        store: &Service,
         range: KeyRange,
         after: Option<FeedCursor>,
         prev_kv: bool,

@@ -44,7 +44,7 @@ use self::mailbox::{ChangeRun, Mailbox, until};
 use self::subscription::{Subscription, WatcherKey};
 use super::kv::ScanConsumer;
 use super::memory::{Reservation, Reserved};
-use super::{Error, Result, ServiceError, Store};
+use super::{Error, Result, Service, ServiceError};
 
 /// How many watchers a client gets even if the watcher pool is exhausted: the charge for its stream covers them.
 const WATCHERS_FREE: usize = 2;
@@ -87,7 +87,7 @@ pub(crate) enum WatchSync {
 
 /// The watchers of one client.
 pub(crate) struct WatchStream {
-    store: Store,
+    store: Service,
     /// The client's id in the hub, and the serial of its last watcher.
     last: WatcherKey,
     mailbox: Arc<Mailbox>,
@@ -112,7 +112,7 @@ pub(crate) struct WatchStream {
     next_id: i64,
 }
 
-impl Store {
+impl Service {
     /// The watch statistics of this node.
     pub(crate) fn watch_stats(&self) -> WatchStats {
         self.hub.stats()
@@ -138,7 +138,7 @@ impl Store {
 }
 
 impl WatchStream {
-    pub(crate) fn new(store: Store) -> Self {
+    pub(crate) fn new(store: Service) -> Self {
         let (client, mailbox) = store.hub.register();
         Self {
             last: WatcherKey { client, serial: 0 },
@@ -157,7 +157,7 @@ impl WatchStream {
         }
     }
 
-    pub(crate) fn store(&self) -> &Store {
+    pub(crate) fn store(&self) -> &Service {
         &self.store
     }
 

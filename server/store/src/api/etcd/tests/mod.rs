@@ -25,7 +25,7 @@ use super::messages::{
     WatchResponse,
 };
 use super::routes;
-use crate::service::{Store, StoreOptions};
+use crate::service::{Service, StoreOptions};
 
 async fn start() -> Router {
     start_with(StoreOptions::default()).await
@@ -34,7 +34,7 @@ async fn start() -> Router {
 async fn start_with(options: StoreOptions) -> Router {
     let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
     node.ready().await.expect("it leads");
-    routes(Store::with_options(node, options)).0
+    routes(Service::with_options(node, options)).0
 }
 
 /// A gRPC frame: the compression flag, the length and the message.

@@ -95,7 +95,7 @@ async fn a_large_revision_comes_in_contiguous_fragments_or_in_one_response() {
 async fn only_the_watchers_of_a_large_delete_wait_for_its_sweep() {
     let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
     node.ready().await.expect("it leads");
-    let store = Store::with_options(node, StoreOptions::default());
+    let store = Service::with_options(node, StoreOptions::default());
     let (app, _) = routes(store.clone());
     put_all(&app, 0..100, 1).await;
     // Two keys in each step.
@@ -205,7 +205,7 @@ async fn a_watch_from_a_revision_without_events_is_cancelled_and_the_next_revisi
             let put = KvCommand::Put(PutCommand::document(key(0), document.clone(), None));
             node.write(put.encode_for(node.machine_version())).await.expect("it is written");
         }
-        let (app, _) = routes(Store::new(node));
+        let (app, _) = routes(Service::new(node));
         let first_response = async |start_revision| {
             let watchers = [watcher(0, 9, start_revision)];
             let mut next = open(&app, &watchers, false).await;

@@ -30,16 +30,16 @@ use crate::api::problem::Problem;
 #[deprecated]
 #[allow(deprecated)]
 pub use crate::compat::dialect::*;
-use crate::service::{Idempotency, Store};
+use crate::service::{Idempotency, Service};
 use crate::util::address::Address;
 
 /// A dialect's routes over `node`, whose state machine is [`quorate_kv::Kv`].
 pub fn app<P: Platform>(dialect: Dialect, node: Node<P>, limits: Limits) -> Router {
-    router(dialect, Store::new(node.erase()), limits)
+    router(dialect, Service::new(node.erase()), limits)
 }
 
 /// Like [`app`], over a store that other routers share.
-pub(crate) fn router(dialect: Dialect, store: Store, limits: Limits) -> Router {
+pub(crate) fn router(dialect: Dialect, store: Service, limits: Limits) -> Router {
     let api = RestApi { store, limits };
     let router = match dialect {
         Dialect::Raftstarter => keys::routes(&api, ValueType::Any),
@@ -59,14 +59,14 @@ fn sniffed_response(body: Bytes) -> Response {
 }
 
 /// The document at `key`, from a linearizable read.
-async fn read(from: &Store, key: &[u8]) -> RestResult<Option<Bytes>> {
+async fn read(from: &Service, key: &[u8]) -> RestResult<Option<Bytes>> {
     let key = Bytes::copy_from_slice(key);
     let view = from.read_keys(Consistency::Linearizable, &KeyRange::Key(key.clone())).await?;
     Ok(store::query(&view, |state| kv::stored(state, &key, None))??.map(kv::StoredValue::into_json))
 }
 
 /// Returns when the command is committed and applied.
-async fn write(to: &Store, command: &KvCommand) -> RestResult<()> {
+async fn write(to: &Service, command: &KvCommand) -> RestResult<()> {
     to.execute(command, Idempotency::NONE).await.map(drop).map_err(|error| Problem::from(error).for_write())
 }
 

@@ -9,7 +9,7 @@ use quorate_kv::{KvCommand, KvError, MemberRegistry, MemberSlot};
 use rand::Rng;
 
 pub(crate) use self::table::{MemberInfo, MemberTable};
-use crate::service::{Error, Idempotency, Result, ServiceError, Store};
+use crate::service::{Error, Idempotency, Result, Service, ServiceError};
 
 /// How often a change of the member registry is attempted under contention.
 const ATTEMPTS_MAX: usize = 16;
@@ -20,7 +20,7 @@ impl MemberTable {
     }
 }
 
-impl Store {
+impl Service {
     pub(crate) async fn member_table(&self, consistency: Consistency) -> Result<MemberTable> {
         self.member_table_in(&self.view(consistency).await?)
     }

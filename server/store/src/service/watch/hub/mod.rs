@@ -20,7 +20,7 @@ use super::catch_up::CatchUpQueue;
 use super::mailbox::Mailbox;
 use super::matcher::Matcher;
 use super::subscription::{Subscription, WatcherKey};
-use crate::service::Store;
+use crate::service::Service;
 use crate::service::memory::MemoryPool;
 use crate::sync::{AtomicBool, AtomicU64, AtomicUsize, Mutex, MutexGuard, lock};
 
@@ -116,7 +116,7 @@ impl WatchHub {
     }
 
     /// Delivers the changes from revision `from` on to a watcher.
-    pub(super) fn add(&self, store: &Store, subscription: Arc<Subscription>, from: u64) {
+    pub(super) fn add(&self, store: &Service, subscription: Arc<Subscription>, from: u64) {
         let mut state = lock(&self.state);
         let starts = !std::mem::replace(&mut state.is_running, true);
         send(state, HubCommand::Add(subscription, from));
@@ -227,7 +227,7 @@ fn send(mut state: MutexGuard<'_, HubState>, command: HubCommand) {
 }
 
 /// The hub's task. It runs from the first watcher until no client is left.
-async fn run(store: Store) {
+async fn run(store: Service) {
     let hub = &store.hub;
     let mut dispatcher = Dispatcher::default();
     let mut applied = store.node().applied();
@@ -275,7 +275,7 @@ struct Dispatcher {
 
 impl Dispatcher {
     /// Does a bounded amount of work. Returns whether none is left.
-    async fn step(&mut self, store: &Store) -> Result<bool, ReadError> {
+    async fn step(&mut self, store: &Service) -> Result<bool, ReadError> {
         let hub = &store.hub;
         let step = store.options().budgets.step;
         let view = self.view_to_read(store.node().read(Consistency::Stale).await?)?;

@@ -12,7 +12,7 @@ use super::*;
 use crate::service::StoreOptions;
 
 struct Fixture {
-    store: Store,
+    store: Service,
     dispatcher: Dispatcher,
     mailbox: Arc<Mailbox>,
 }
@@ -22,7 +22,7 @@ impl Fixture {
     async fn new() -> Self {
         let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
         node.ready().await.expect("it leads");
-        let store = Store::with_options(node, StoreOptions::default());
+        let store = Service::with_options(node, StoreOptions::default());
         let mut fixture = Self { mailbox: store.hub.register().1, store, dispatcher: Dispatcher::default() };
         fixture.put("first", 1).await;
         fixture.dispatcher.matcher.skip_to(3);
