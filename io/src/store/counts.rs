@@ -82,6 +82,7 @@ impl RowCounts {
 pub(super) struct RowCountsWriter {
     /// The number of rows in each bucket, by its lower bound.
     buckets: BTreeMap<Bytes, u64>,
+    /// The lower bound of every bucket whose count has changed since the buckets were last balanced.
     changed: BTreeSet<Bytes>,
     bucket_rows: u64,
 }

@@ -19,6 +19,7 @@ pub(super) struct EventCache {
     state: RwLock<EventCacheState>,
 }
 
+/// `events` is in the order of the history, and `bytes` is the sum of their sizes.
 #[derive(Default)]
 struct EventCacheState {
     events: VecDeque<CachedEvent>,

@@ -7,6 +7,7 @@ use interavl::IntervalTree;
 use quorate::Bytes;
 use quorate_kv::KeyRange;
 
+/// An interval is in the tree only while it has a watcher.
 pub(super) struct WatcherIndex<W>(IntervalTree<KeyBound, BTreeSet<W>>);
 
 /// A bound of a key range.

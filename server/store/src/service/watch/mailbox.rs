@@ -61,6 +61,10 @@ pub(super) fn until(mut runs: Vec<ChangeRun>, revision: u64) -> Vec<ChangeRun> {
 /// Watchers are identified by serial numbers, which are never reused.
 pub(super) struct Mailbox(Mutex<MailboxState>);
 
+/// Every method keeps the other fields consistent with `slots`:
+/// - A watcher whose `queue` has runs is either in `ready` or in `parked`, never in both.
+/// - `resuming` counts the slots that have a `deferred` queue.
+/// - `runs` counts the runs of all queues. `memory` is reserved for those beyond [`RUNS_FREE`] per watcher.
 struct MailboxState {
     slots: BTreeMap<u64, WatcherSlot>,
     /// The watchers that have runs to consume.

@@ -27,6 +27,8 @@ const MATCHES_PER_ROW: u64 = 4;
 
 type Meter<'a, 'state> = MeteredState<'a, dyn StateRef + 'state>;
 
+/// A watcher is in both `members` and `group_of`, or in neither. A group is in `groups` and `index` exactly while it
+/// has a member. `touched` lists each group that `is_touched`, and may also list groups that were removed since.
 #[derive(Default)]
 pub(super) struct Matcher {
     /// The next change to match.

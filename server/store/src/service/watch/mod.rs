@@ -86,6 +86,8 @@ pub(crate) enum WatchSync {
 }
 
 /// The watchers of one client.
+///
+/// An id is in at most one of `watchers` and `canceled`. Only ids of `watchers` are in `starts`.
 pub(crate) struct WatchStream {
     store: Service,
     /// The client's id in the hub, and the serial of its last watcher.
