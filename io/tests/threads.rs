@@ -32,9 +32,12 @@ mod sync {
 }
 
 #[path = "../src/disk/jobs.rs"]
+#[expect(dead_code, reason = "a panic fails a test of shuttle, so no handler is set here")]
 mod jobs;
 #[path = "../src/request/local_writes.rs"]
 mod local_writes;
+#[path = "../src/disk/panic.rs"]
+mod panic;
 #[path = "../src/transport/queue.rs"]
 #[expect(dead_code, reason = "only what threads do with it is tested here")]
 mod queue;

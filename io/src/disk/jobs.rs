@@ -6,6 +6,7 @@ use std::fmt;
 use futures_channel::oneshot;
 use quorate_core::disk::{Disk, Step, Wake, Worker};
 
+use super::panic::{WorkerPanic, report_panic};
 use crate::platform::{DynDisk, DynWake};
 use crate::sync::{Arc, Mutex, lock};
 
@@ -15,8 +16,9 @@ use crate::sync::{Arc, Mutex, lock};
 pub struct JobsStopped;
 
 /// Publishes a job's result after its I/O has completed.
-type JobCompletion = Box<dyn FnOnce() + Send>;
-type DiskJob = Box<dyn FnOnce(&DynDisk) -> JobCompletion + Send>;
+type JobCompletion = Box<dyn FnOnce(&JobWorker) + Send>;
+type DiskJob = Box<dyn FnOnce(&JobWorker) -> JobCompletion + Send>;
+type PanicHandler = Box<dyn FnOnce(WorkerPanic) + Send>;
 
 /// Jobs run in FIFO order, except that a `High` job overtakes `Low` jobs at the end of the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +39,7 @@ struct JobQueue {
     closed: bool,
     /// The worker has stopped: a new job would wait forever.
     stopped: bool,
+    on_panic: Option<PanicHandler>,
 }
 
 impl JobQueue {
@@ -84,10 +87,17 @@ impl fmt::Debug for Jobs {
 impl Jobs {
     /// Starts a worker on `disk`.
     pub fn start(disk: &DynDisk, name: &str) -> Self {
-        let queue = JobQueue { jobs: VecDeque::new(), low: VecDeque::new(), closed: false, stopped: false };
+        let queue =
+            JobQueue { jobs: VecDeque::new(), low: VecDeque::new(), closed: false, stopped: false, on_panic: None };
         let queue = Arc::new(Mutex::new(queue));
-        let wake = disk.start(name, JobWorker { disk: disk.clone(), queue: queue.clone() });
+        let wake = disk.start(name, JobWorker { name: name.to_owned(), disk: disk.clone(), queue: queue.clone() });
         Self { handle: Arc::new(QueueHandle { queue, wake }), priority: Priority::Normal }
+    }
+
+    /// Replaces the handler for a job that panics. It runs before any caller gets [`JobsStopped`], which would
+    /// otherwise be recorded as the cause.
+    pub(crate) fn on_panic(&self, handler: impl FnOnce(WorkerPanic) + Send + 'static) {
+        lock(&self.handle.queue).on_panic = Some(Box::new(handler));
     }
 
     /// A handle to the same queue whose jobs have this priority.
@@ -114,9 +124,10 @@ impl Jobs {
         publish: impl FnOnce(T) -> U + Send + 'static,
     ) -> Result<U, JobsStopped> {
         let (sender, receiver) = oneshot::channel();
-        self.push(Box::new(move |disk: &DynDisk| {
-            let value = job(disk);
-            Box::new(move || drop(sender.send(publish(value))))
+        self.push(Box::new(move |worker: &JobWorker| {
+            // `sender` stays outside of the steps, so that it is dropped only after a panic is reported.
+            let value = worker.step(job);
+            Box::new(move |worker: &JobWorker| drop(sender.send(worker.step(|_| publish(value)))))
         }));
         receiver.await.map_err(|_| JobsStopped)
     }
@@ -126,9 +137,9 @@ impl Jobs {
     where
         F: FnOnce(&DynDisk) + Send + 'static,
     {
-        self.push(Box::new(move |disk: &DynDisk| {
-            job(disk);
-            Box::new(|| {})
+        self.push(Box::new(move |worker: &JobWorker| {
+            worker.step(job);
+            Box::new(|_: &JobWorker| {})
         }));
     }
 
@@ -136,7 +147,8 @@ impl Jobs {
     pub async fn finish(&self) {
         let (sender, receiver) = oneshot::channel::<()>();
         // The sender is dropped with the last job, even if that job never runs.
-        self.push_and(Box::new(move |_: &DynDisk| Box::new(move || drop(sender))), |queue| queue.closed = true);
+        let last: DiskJob = Box::new(move |_: &JobWorker| Box::new(move |_: &JobWorker| drop(sender)));
+        self.push_and(last, |queue| queue.closed = true);
         let _ = receiver.await;
     }
 
@@ -160,8 +172,22 @@ impl Jobs {
 }
 
 struct JobWorker {
+    name: String,
     disk: DynDisk,
     queue: Arc<Mutex<JobQueue>>,
+}
+
+impl JobWorker {
+    fn step<T>(&self, step: impl FnOnce(&DynDisk) -> T) -> T {
+        report_panic(&self.name, self, |worker| step(&worker.disk), Self::panicked)
+    }
+
+    fn panicked(&self, panic: WorkerPanic) {
+        let handler = lock(&self.queue).on_panic.take();
+        if let Some(handler) = handler {
+            handler(panic);
+        }
+    }
 }
 
 impl Worker for JobWorker {
@@ -173,14 +199,14 @@ impl Worker for JobWorker {
             (queue.pop(), queue.closed)
         };
         match job {
-            Some(job) => Step::Done(job(&self.disk)),
+            Some(job) => Step::Done(job(self)),
             None if closed => Step::Stop,
             None => Step::Idle,
         }
     }
 
     fn done(&mut self, completion: JobCompletion) {
-        completion();
+        completion(self);
     }
 }
 

@@ -238,6 +238,10 @@ pub enum StopError {
     /// The node was stopped gracefully while the caller was waiting for it.
     #[error("the node was stopped")]
     Stopped,
+    /// A thread of the log or the store panicked, for example because an assertion failed. This is a bug. The process
+    /// and its other nodes continue.
+    #[error("{}", StoreError::Internal(.0.clone()))]
+    Internal(String),
 }
 
 impl StopError {
@@ -252,9 +256,12 @@ impl StopError {
             | Self::Copied(_)
             | Self::RolledBack(_)
             | Self::Contradicted { .. } => exit_code::NOT_A_MEMBER,
-            Self::LockLost(_) | Self::Machine { .. } | Self::OldProgram { .. } | Self::Raft(_) | Self::Stopped => {
-                exit_code::FAILED
-            }
+            Self::LockLost(_)
+            | Self::Machine { .. }
+            | Self::OldProgram { .. }
+            | Self::Raft(_)
+            | Self::Stopped
+            | Self::Internal(_) => exit_code::FAILED,
         }
     }
 }
@@ -273,9 +280,11 @@ impl From<StopError> for Reason {
             | StopError::DirectoryGone(_)
             | StopError::LockLost(_)
             | StopError::StoreDamaged(_) => Self::Storage(error.to_string()),
-            StopError::Machine { .. } | StopError::OldProgram { .. } | StopError::Raft(_) | StopError::Stopped => {
-                Self::Failed(error.to_string())
-            }
+            StopError::Machine { .. }
+            | StopError::OldProgram { .. }
+            | StopError::Raft(_)
+            | StopError::Stopped
+            | StopError::Internal(_) => Self::Failed(error.to_string()),
         }
     }
 }
@@ -286,6 +295,7 @@ impl From<&StoreError> for StopError {
             StoreError::Damaged { .. } => Self::StoreDamaged(error.to_string()),
             StoreError::Machine { at, what } => Self::Machine { at: *at, what: what.clone() },
             StoreError::OldProgram { what, needed, has } => Self::OldProgram { what, needed: *needed, has: *has },
+            StoreError::Internal(what) => Self::Internal(what.clone()),
             _ => Self::Storage(error.to_string()),
         }
     }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use super::context::NodeContext;
 use super::{StopError, Storage};
+use crate::disk::panic::WorkerPanic;
 use crate::platform::{AsyncRuntime, OrderedWatch, Runtime, Select3, SenderOf, Watch, WatchReceiver, WatchSender};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
@@ -184,6 +185,9 @@ pub(crate) fn stop_cause(storage: &Storage, log: &LogStore, store: &StateMachine
 
 /// Corruption needs an operator; after any other log failure a restart may help.
 pub(crate) fn log_failure(storage: &Storage, error: &io::Error) -> StopError {
+    if error.get_ref().is_some_and(|cause| cause.is::<WorkerPanic>()) {
+        return StopError::Internal(error.to_string());
+    }
     let dir = storage.dir().map(Path::to_owned).unwrap_or_default();
     match error.kind() {
         io::ErrorKind::InvalidData => StopError::LogDamaged { dir, what: error.to_string() },

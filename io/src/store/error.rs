@@ -72,6 +72,9 @@ pub enum StoreError {
     /// The disk worker or the log has stopped. The node is stopping, or has failed and reports the cause elsewhere.
     #[error("the store's disk worker or the log has stopped")]
     Stopped,
+    /// A worker thread panicked, for example because an assertion failed.
+    #[error("internal error: {0}. Acknowledged writes are in the log: start this node again, and report this as a bug")]
+    Internal(String),
 }
 
 /// The newest supported format below `version`. Only the index has a second format version.
@@ -127,7 +130,9 @@ impl From<StoreError> for io::Error {
             }
             StoreError::Refused(_) => io::ErrorKind::InvalidInput,
             StoreError::Stopped => io::ErrorKind::Interrupted,
-            StoreError::Machine { .. } | StoreError::OldProgram { .. } => io::ErrorKind::Other,
+            StoreError::Machine { .. } | StoreError::OldProgram { .. } | StoreError::Internal(_) => {
+                io::ErrorKind::Other
+            }
         };
         io::Error::new(kind, error)
     }

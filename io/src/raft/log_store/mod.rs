@@ -37,6 +37,7 @@ use quorate_core::{LogId, Vote};
 use self::timeline::LogTimeline;
 use self::worker::SegmentPin;
 use crate::disk::jobs::Jobs;
+use crate::disk::panic::WorkerPanic;
 use crate::platform::{DynWake, Instant, Moment, Runtime};
 use crate::raft::types::{Types, entry_from, log_id_from, log_id_to, raft, vote_from};
 use crate::sync::first_error::FirstError;
@@ -94,21 +95,24 @@ impl FlushWaiter {
     }
 }
 
-/// The kind and the message of an [`io::Error`], which cannot be cloned.
-struct LogFailure {
-    kind: io::ErrorKind,
-    message: String,
+/// Why the log has failed. Callers get it as an [`io::Error`], which cannot be cloned.
+enum LogFailure {
+    Io { kind: io::ErrorKind, message: String },
+    Panic(WorkerPanic),
 }
 
 impl From<&io::Error> for LogFailure {
     fn from(error: &io::Error) -> Self {
-        Self { kind: error.kind(), message: error.to_string() }
+        Self::Io { kind: error.kind(), message: error.to_string() }
     }
 }
 
 impl From<&LogFailure> for io::Error {
     fn from(failure: &LogFailure) -> Self {
-        Self::new(failure.kind, failure.message.as_str())
+        match failure {
+            LogFailure::Io { kind, message } => Self::new(*kind, message.as_str()),
+            LogFailure::Panic(panic) => Self::other(panic.clone()),
+        }
     }
 }
 
@@ -163,7 +167,7 @@ struct LogStoreState {
     last_ticket: u64,
     seal: bool,
     closing: bool,
-    /// The first I/O error. After it, nothing is written or reported as durable.
+    /// The first I/O error or panic. After it, nothing is written or reported as durable.
     failed: FirstError<LogFailure>,
     /// The readable segments. Files are opened only for a read: a log may have more segments than the open file limit.
     segments: BTreeMap<u64, SegmentPin>,
@@ -332,6 +336,10 @@ impl LogStore {
     fn new(state: LogStoreState, config: LogConfig, on_disk: Option<(Jobs, PathBuf)>, durable: DurableSender) -> Self {
         durable.send_if_different(state.durable_id());
         let (unsealed, _) = Types::watch_channel(0);
+        if let Some((readers, _)) = &on_disk {
+            let failed = state.failed.clone();
+            readers.on_panic(move |panic| failed.set(LogFailure::Panic(panic)));
+        }
         let shared = LogStoreInner {
             state: Mutex::new(state),
             config,

@@ -116,7 +116,7 @@ pub async fn open(
     let term = state.durable_term;
     let last = state.last().max(applied);
     let store = LogStore::new(state, config, Some((jobs.clone(), dir.to_owned())), durable);
-    let wake = disk.start("log", LogWorker::new(&store.shared, writer, segments));
+    let wake = disk.start(super::worker::THREAD, LogWorker::new(&store.shared, writer, segments));
     // No other task has the store yet, so nothing was set before.
     let _ = store.shared.wake.set(wake);
     store.start_sealer();

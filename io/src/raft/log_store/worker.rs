@@ -12,12 +12,15 @@ use quorate_core::log::format::{segment_name, spare_name};
 use quorate_core::log::{Flush, LogWriter, WriteStep};
 
 use super::slow_disk::{DiskSpeedChange, SlowFlushes};
-use super::{FlushWaiter, LogStoreInner};
+use super::{FlushWaiter, LogFailure, LogStoreInner};
 use crate::disk::jobs::Jobs;
+use crate::disk::panic::{WorkerPanic, report_panic};
 use crate::platform::{DynDisk, DynFile, Moment};
 use crate::reserve::Reserve;
 use crate::sync::lock;
 
+/// The name of the worker's thread.
+pub(super) const THREAD: &str = "log";
 /// Enough for the votes of several elections.
 const SEGMENT_BYTES_WHEN_FULL: u64 = 64 << 10;
 /// How many obsolete segments are kept for recycling.
@@ -314,7 +317,24 @@ fn close(jobs: Jobs, mut deleted: Vec<DynFile>) {
 impl Worker for LogWorker {
     type Done = FlushResult;
 
-    fn work(&mut self) -> Step<Self::Done> {
+    fn work(&mut self) -> Step<FlushResult> {
+        report_panic(THREAD, self, |worker| worker.perform_flush(), Self::panicked)
+    }
+
+    fn done(&mut self, flushed: FlushResult) {
+        report_panic(THREAD, self, |worker| worker.complete_flush(flushed), Self::panicked);
+    }
+}
+
+impl LogWorker {
+    /// Fails the log, whose waiters would otherwise wait forever.
+    fn panicked(&mut self, panic: WorkerPanic) {
+        let Some(shared) = self.shared.upgrade() else { return };
+        lock(&shared.state).failed.set(LogFailure::Panic(panic.clone()));
+        self.fail(&shared, &io::Error::other(panic));
+    }
+
+    fn perform_flush(&mut self) -> Step<FlushResult> {
         let Some(shared) = self.shared.upgrade() else { return Step::Stop };
         if self.failed {
             return Step::Stop;
@@ -352,7 +372,7 @@ impl Worker for LogWorker {
         Step::Done(FlushResult { flush, result })
     }
 
-    fn done(&mut self, FlushResult { flush, result }: Self::Done) {
+    fn complete_flush(&mut self, FlushResult { flush, result }: FlushResult) {
         let Some(shared) = self.shared.upgrade() else { return };
         if let Err(e) = result {
             tracing::error!(error = %e, "cannot write the log: this node stops");

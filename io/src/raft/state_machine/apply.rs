@@ -12,6 +12,7 @@ use openraft::storage::{ApplyResponder, EntryResponder};
 use quorate_core::{Command, Context, LogId, StateMachine, StoredMembership};
 
 use super::StateMachineStore;
+use crate::disk::panic::message_of;
 use crate::platform::{Instant, Moment};
 use crate::raft::types::{ApplyResponse, Types, log_id_from, membership_from, raft};
 use crate::request::Written;
@@ -183,10 +184,7 @@ impl StateMachineStore {
 
     /// Converts a panic of the state machine into an error.
     fn catch_panic<T>(&self, at: LogId, call: impl FnOnce() -> T) -> Result<T> {
-        catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
-            let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-            self.machine_failed(at, text.unwrap_or("it panicked without a message").to_owned())
-        })
+        catch_unwind(AssertUnwindSafe(call)).map_err(|panic| self.machine_failed(at, message_of(&*panic)))
     }
 
     fn machine_failed(&self, at: LogId, what: String) -> StoreError {

@@ -11,7 +11,8 @@ use crate::disk::jobs::Jobs;
 use crate::platform::{OrderedWatch, Runtime, Watch};
 use crate::snapshot::transfer::{PartialSnapshots, SnapshotSends};
 use crate::store::{
-    self, ApplyState, BaseView, Layers, MemoryBase, ReadHooks, Result, StoreFault, StoreSetup, StoreWriter, Thresholds,
+    self, ApplyState, BaseView, Layers, MemoryBase, ReadHooks, Result, StoreError, StoreFault, StoreSetup, StoreWriter,
+    Thresholds,
 };
 use crate::sync::lock;
 
@@ -66,6 +67,10 @@ impl OpenedStore {
         check_version(&*machine, &position)?;
         let thresholds = disk.as_ref().map_or_else(Thresholds::default, |disk| disk.store_dir.thresholds);
         let fault = StoreFault::default();
+        for worker in disk.iter().map(|disk| &disk.store_dir.jobs).chain([&applier]) {
+            let fault = fault.clone();
+            worker.on_panic(move |panic| fault.set(StoreError::Internal(panic.to_string())));
+        }
         let hooks = ReadHooks { fault: fault.clone(), meter: Runtime::row_meter() };
         let setup = Arc::new(StoreSetup { hooks, layout, thresholds });
         Ok(Self(StateMachineInner {
