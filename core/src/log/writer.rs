@@ -128,11 +128,13 @@ pub struct Resume {
 pub struct LogWriter {
     log: LogIdentity,
     options: LogOptions,
+    /// The records with the tickets `flushed + 1..=pushed`.
     queue: VecDeque<Record>,
     pushed: u64,
     flushed: u64,
     /// The state after the last record that was encoded.
     base: Base,
+    /// The segments that exist, each with its highest entry index. The last one is `segment`.
     segments: BTreeMap<u64, Option<u64>>,
     segment: u64,
     segment_len: u64,
@@ -189,6 +191,7 @@ impl LogWriter {
             in_flight: true,
         };
         writer.rotate(0, &mut steps);
+        writer.assert_invariants();
         (writer, Flush { steps, through: 0, placed: Vec::new(), sealed: true })
     }
 
@@ -237,6 +240,7 @@ impl LogWriter {
         } else {
             self.write_data(&mut steps, &mut placed);
         }
+        self.assert_invariants();
         self.in_flight = true;
         Some(Flush { steps, through: self.flushed, placed, sealed: self.sealed })
     }
@@ -244,6 +248,13 @@ impl LogWriter {
     /// Reports that the last flush succeeded.
     pub fn on_done(&mut self) {
         self.in_flight = false;
+    }
+
+    /// What holds between two flushes, whatever the records and the recovered state are.
+    fn assert_invariants(&self) {
+        assert_eq!(self.flushed + self.queue.len() as u64, self.pushed, "every record is either flushed or queued");
+        assert_eq!(self.segments.keys().next_back(), Some(&self.segment), "only the newest segment is written");
+        assert!(self.sealed || self.offset + BLOCK_BYTES <= self.segment_len, "a batch leaves space for its seal");
     }
 
     fn write_data(&mut self, steps: &mut Vec<WriteStep>, placed: &mut Vec<(u64, LogId, RecordLocation)>) {
@@ -335,6 +346,8 @@ impl LogWriter {
         self.write_batch(BatchKind::Base, buf, steps);
         self.seal(steps);
         let needed = self.segments.split_off(&self.base.first_segment);
+        let purged = self.base.purged.map(|id| id.index);
+        assert!(self.segments.values().all(|highest| *highest <= purged), "a deleted segment has only purged entries");
         steps.extend(self.segments.keys().map(|&segment| WriteStep::Delete { segment }));
         self.segments = needed;
     }
@@ -351,6 +364,9 @@ impl LogWriter {
         let (mut bytes, crc) = encode_batch(self.log.uuid, kind, segment, offset, self.sequence, self.prev_crc, buf);
         self.prev_crc = crc;
         self.offset += bytes.len() as u64;
+        // A torn write must not reach into a block of an earlier batch.
+        assert!(offset.is_multiple_of(BLOCK_BYTES), "a batch starts at a block boundary");
+        assert!(self.offset <= self.segment_len, "a batch ends within the preallocated space");
         self.batch_bytes = (7 * self.batch_bytes + bytes.len() as u64) / 8;
         if self.offset > self.zeroed {
             let are_small = self.batch_bytes <= ZEROED_BATCH_BYTES_MAX;

@@ -28,6 +28,9 @@ pub(crate) struct FrozenLayer {
 }
 
 /// The newest view and its durable part.
+///
+/// The base holds the entries up to `durable`, the frozen layer those up to `frozen_to`, and the active layer the rest.
+/// Without `frozen_to`, the frozen layer is empty.
 #[derive(Debug)]
 pub(crate) struct Layers {
     newest: StoreView,
@@ -113,7 +116,13 @@ impl Layers {
     /// Makes a batch visible, and returns the frozen and the active layer if they were replaced. The batch may predate
     /// a commit, so its frozen layer and base are ignored. Nothing else changes the active layer during an apply.
     pub(crate) fn publish(&mut self, batch: ApplyBatch) -> [Option<MemLayer>; 2] {
-        let ApplyBatch { view, changes, stale, merged, position, system, .. } = batch;
+        let ApplyBatch { view, changes, stale, merged, position, system, failure, .. } = batch;
+        // Before the first change, because readers still get the newest view after a panic.
+        assert_eq!(failure, None, "the changes of a failed command are never published");
+        assert_eq!(view.applied(), self.newest.applied(), "a batch builds on the newest state");
+        assert!(position.applied > view.applied(), "a batch advances the applied state");
+        assert!(view.active.rows.is_same(&self.newest.active.rows), "only a batch changes the active layer");
+        assert!(merged.is_none() || changes.is_empty(), "a merged layer has all changes of its batch");
         let committed = (!view.frozen.rows.is_same(&self.newest.frozen.rows)).then(|| view.frozen.clone());
         drop(view);
         for key in changes.keys() {

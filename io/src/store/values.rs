@@ -244,6 +244,11 @@ impl ValueAppender {
         Ok(!std::mem::take(&mut self.created).is_empty())
     }
 
+    /// Whether [`finish`](Self::finish) has made all tails durable.
+    pub(super) fn is_finished(&self) -> bool {
+        self.buffer.is_empty() && self.unsynced_bytes == 0 && self.created.is_empty()
+    }
+
     /// Whether this file was created since the last [`finish`](Self::finish).
     pub(super) fn has_created(&self, file: &Arc<ValueFile>) -> bool {
         self.created.iter().any(|created| Arc::ptr_eq(created, file))

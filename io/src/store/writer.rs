@@ -83,6 +83,9 @@ impl StagedRow {
 }
 
 /// The single writer of a store's files.
+///
+/// A commit syncs its tails, then commits its rows, and releases the files in `retired` once the rows are durable. A
+/// full disk can interrupt it between these steps, and the next attempt continues with the same frozen layer.
 pub(crate) struct StoreWriter {
     store_dir: StoreDirectory,
     layout: Layout,
@@ -177,6 +180,7 @@ impl StoreWriter {
             if applied != freeze.from {
                 return Ok(CommitResult::Superseded);
             }
+            assert!(applied < freeze.to.applied, "a commit advances the durable state");
             match self.write_tails(disk, freeze) {
                 Err(error) if error.is_full() => return Ok(CommitResult::Full),
                 written => written?,
@@ -250,6 +254,9 @@ impl StoreWriter {
     }
 
     fn write_rows(&mut self, disk: &DynDisk, freeze: &FrozenLayer) -> Result<()> {
+        assert_eq!(self.staged.len(), freeze.layer.rows.len(), "every row of the layer is staged once");
+        assert!(self.appender.is_finished(), "a row references only durable tails");
+        assert!(self.retired.is_empty(), "a commit builds only on a durable one");
         let old = self.newest.clone();
         let rows = std::mem::take(&mut self.staged);
         // No reader may end during the commit. redb would then free its pages in a second, non-durable commit, after
@@ -293,6 +300,8 @@ impl StoreWriter {
             tracing::info!(file = %backing.path.display(), "disk space is free again: the store's commit is durable");
         }
         for file in self.retired.drain(..) {
+            let is_used = self.newest.files().any(|used| Arc::ptr_eq(&used.file, &file));
+            assert!(!is_used, "a value file is removed only after a commit that does not use it");
             file.set_obsolete(true);
         }
         Ok(true)
@@ -337,6 +346,7 @@ impl StoreWriter {
             Err(error) => return self.abandon(error).map(RewriteResult::Abandoned),
         };
         if let Some((built, is_thorough)) = built {
+            assert_eq!(built.manifest(), self.newest.manifest(), "a rewrite does not change the durable state");
             let before = self.newest.file_bytes();
             self.switch(disk, built)?;
             if is_thorough {

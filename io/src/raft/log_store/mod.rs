@@ -30,7 +30,7 @@ use openraft::type_config::alias::WatchSenderOf;
 use openraft_rt::AsyncRuntime;
 use quorate_core::disk::Wake;
 use quorate_core::log::record::{Base, Record};
-use quorate_core::log::writer::{LogOptions, RecordLocation};
+use quorate_core::log::writer::{Flush, LogOptions, RecordLocation};
 use quorate_core::process::Promises;
 use quorate_core::{LogId, Vote};
 
@@ -144,6 +144,9 @@ fn entry_bytes(entry: &raft::Entry) -> usize {
 }
 
 /// The log's current content, durable or not.
+///
+/// `slots` is in the order of the tickets. Its durable entries are a prefix, its cached entries are a suffix, and each
+/// entry is in at least one of the two. The byte counters are sums of the slots' sizes.
 struct LogStoreState {
     vote: Option<Vote>,
     /// The term of the last durable vote.
@@ -199,6 +202,36 @@ impl LogStoreState {
             failed: FirstError::default(),
             segments,
         }
+    }
+
+    /// Takes constant time. The worker calls this before it writes, and before it reports anything as durable.
+    fn assert_invariants(&self) {
+        let len = self.slots.len();
+        assert!(self.durable <= len && self.cache.len() <= len, "only entries of the log are durable or cached");
+        assert!(self.evicted() <= self.durable, "an entry stays cached until it is durable");
+        assert_eq!(self.bytes, self.bytes_from(0), "the log's size is that of its entries");
+        assert_eq!(self.cached_bytes, self.bytes_from(self.evicted()), "the cache's size is that of its entries");
+        assert_eq!(self.unflushed_bytes, self.bytes_from(self.durable), "the backlog's size is that of its entries");
+    }
+
+    /// The size of the slots from this position on.
+    fn bytes_from(&self, position: usize) -> usize {
+        let ends = self.slots.get(position).zip(self.slots.back());
+        ends.map_or(0, |(first, last)| (last.end - first.start()) as usize)
+    }
+
+    /// Extends the durable prefix by the entries of a completed flush.
+    fn mark_durable(&mut self, flush: &Flush) {
+        for (ticket, id, location) in &flush.placed {
+            // The entry may have been purged, or truncated and replaced, so match by ticket.
+            let Some(slot) = self.slots.get_mut(self.durable).filter(|slot| slot.ticket == *ticket) else { continue };
+            assert_eq!(slot.id, *id, "a ticket belongs to one entry");
+            slot.location = Some(*location);
+            self.unflushed_bytes -= slot.size;
+            self.durable += 1;
+        }
+        let next = self.slots.get(self.durable);
+        assert!(next.is_none_or(|slot| slot.ticket > flush.through), "a flush has written all that it acknowledges");
     }
 
     fn last(&self) -> Option<LogId> {

@@ -344,14 +344,19 @@ impl LogWorker {
             self.fail(&shared, &error);
             return Step::Stop;
         }
-        let (inbox, seal, closing) = {
-            let mut state = lock(&shared.state);
-            (std::mem::take(&mut state.inbox), std::mem::take(&mut state.seal), state.closing)
-        };
+        let mut state = lock(&shared.state);
+        state.assert_invariants();
+        let inbox = std::mem::take(&mut state.inbox);
+        let seal = std::mem::take(&mut state.seal);
+        let closing = state.closing;
+        let last_ticket = state.last_ticket;
+        drop(state);
+        let mut ticket = last_ticket;
         for (record, waiter) in inbox {
-            let ticket = self.writer.push(record);
+            ticket = self.writer.push(record);
             self.waiting.extend(waiter.map(|waiter| (ticket, waiter)));
         }
+        assert_eq!(ticket, last_ticket, "the log and its writer give a record the same ticket");
         if seal {
             self.writer.push_seal();
         }
@@ -392,19 +397,9 @@ impl LogWorker {
                     _ => {}
                 }
             }
-            let first = state.first_index();
-            for (ticket, id, location) in &flush.placed {
-                let slot = id.index.checked_sub(first).and_then(|at| state.slots.get_mut(at as usize));
-                // The entry may have been truncated and replaced meanwhile, so match by ticket.
-                if let Some(slot) = slot.filter(|slot| slot.ticket == *ticket) {
-                    slot.location = Some(*location);
-                }
-            }
-            while let Some(slot) = state.slots.get(state.durable).filter(|slot| slot.location.is_some()) {
-                state.unflushed_bytes -= slot.size;
-                state.durable += 1;
-            }
+            state.mark_durable(&flush);
             state.evict(shared.config.cache_bytes);
+            state.assert_invariants();
             shared.publish(&state);
         }
         lock(&shared.unsealed).send_if_different(if flush.sealed { 0 } else { flush.through });

@@ -1,6 +1,7 @@
 //! Tests the log store with openraft's suite, and what that suite omits: restarts, the cache, errors.
 
 mod full_disk;
+mod panics;
 
 use std::path::PathBuf;
 use std::sync::Arc;
