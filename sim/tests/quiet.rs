@@ -77,7 +77,7 @@ fn memory_growth(writes: u32) -> usize {
             SimRuntime::sleep(QUIET).await;
         }
         let grown = MEMORY.allocated().saturating_sub(settled);
-        for machine in machines.iter() {
+        for machine in &machines {
             machine.kill();
         }
         SimRuntime::sleep(Duration::from_secs(1)).await;
@@ -106,7 +106,7 @@ fn idle_cluster_writes_nothing_to_disk() {
         assert!(before.iter().all(|writes| *writes > 0), "a start writes: {before:?}");
         SimRuntime::sleep(IDLE).await;
         assert_eq!(written(), before);
-        for machine in machines.iter() {
+        for machine in &machines {
             machine.kill();
         }
         SimRuntime::sleep(Duration::from_secs(1)).await;

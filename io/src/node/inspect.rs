@@ -334,7 +334,7 @@ impl InspectReport {
             self.line("", format_args!("offset {offset}: {why}"));
         }
         if records {
-            for batch in facts.batches.iter() {
+            for batch in &facts.batches {
                 self.batch(batch, facts.base.as_ref());
             }
         }

@@ -87,7 +87,7 @@ pub(super) async fn explore(
     let mut applied = 0;
     let mut checked = BTreeSet::new();
     for (number, point) in recording.points.iter().enumerate() {
-        for mark in recording.marks[applied..point.marks].iter() {
+        for mark in &recording.marks[applied..point.marks] {
             model.mark(mark);
         }
         if applied != point.marks {

@@ -153,7 +153,7 @@ impl DurabilityModel {
     /// The log with everything that was pushed so far.
     pub(crate) fn log(&self) -> LogContent {
         let mut log = self.base.clone();
-        for record in self.records.iter() {
+        for record in &self.records {
             push(&mut log, record);
         }
         log

@@ -240,7 +240,7 @@ impl ScriptDriver {
     async fn step(&mut self, step: &ScriptStep) -> io::Result<()> {
         if let Some((task, done)) = self.log_step(step)? {
             with_timeout(task).await?;
-            for mark in done {
+            if let Some(mark) = done {
                 self.mark(mark);
             }
             return Ok(());
@@ -250,7 +250,7 @@ impl ScriptDriver {
             ScriptStep::Snapshot => {
                 let (task, done) = self.snapshot()?;
                 with_timeout(task).await?;
-                for mark in done {
+                if let Some(mark) = done {
                     self.mark(mark);
                 }
                 Ok(())
@@ -261,7 +261,7 @@ impl ScriptDriver {
                     entries[0] = upgrade(term, 0);
                 }
                 let mut state = StoreContent::default();
-                for entry in entries.iter() {
+                for entry in &entries {
                     apply_entry(&mut state, entry);
                 }
                 self.applied = state.clone();
@@ -318,7 +318,7 @@ impl ScriptDriver {
         let mut new = self.model.log().entries;
         let applied = self.applied.applied.map(|id| id.index);
         new.retain(|entry| Some(entry.log_id.index) > applied && entry.log_id.index <= up_to);
-        for entry in new.iter() {
+        for entry in &new {
             apply_entry(&mut self.applied, entry);
         }
         let storage = self.storage()?.clone();

@@ -216,10 +216,10 @@ impl Setup {
     /// Judges calls by the model. See [`log::decode`] for `restored`.
     fn check(&self, mut calls: Vec<Call>, raft: Raft, log: &RunLog, restored: Option<u64>) -> CheckResult {
         let environment = Environment { raft, ..options::environment(self, calls.iter().map(|call| call.node)) };
-        for call in calls.iter_mut() {
+        for call in &mut calls {
             environment.node(call.node).fill_in(&mut call.request);
         }
-        for call in calls.iter_mut() {
+        for call in &mut calls {
             call.is_after_faults &= !log.cluster.has_late_failure;
         }
         let mut coverage = Coverage::default();

@@ -196,7 +196,7 @@ impl JoinFixture {
 
 impl Drop for JoinFixture {
     fn drop(&mut self) {
-        for machine in self.machines.iter() {
+        for machine in &self.machines {
             machine.kill();
         }
     }

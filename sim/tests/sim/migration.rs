@@ -69,7 +69,7 @@ async fn migrate(seed: u64) {
     if cluster.rng.chance(300) {
         // The operator reads from the new cluster, goes back to etcd, and migrates again later.
         cluster.expect_keys(&etcd.keys, 0).await;
-        for machine in cluster.machines.iter() {
+        for machine in &cluster.machines {
             machine.power_loss();
         }
         assert_eq!(cluster.sealed(), 0, "seed {seed}: a read has ended the way back");
@@ -284,7 +284,7 @@ impl Cluster {
     }
 
     async fn start_with_faults(&mut self) {
-        for machine in self.machines.iter() {
+        for machine in &self.machines {
             machine.kill();
         }
         for index in 0..self.machines.len() {
@@ -389,7 +389,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        for machine in self.machines.iter() {
+        for machine in &self.machines {
             machine.kill();
         }
     }

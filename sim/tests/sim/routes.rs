@@ -40,7 +40,7 @@ const SEEDS_MAX: u64 = 140;
 fn the_workload_sends_every_route_parameter_and_method() {
     let document = openapi();
     let mut missing: BTreeSet<_> = rest_routes(&document).chain(etcd_routes()).collect();
-    for (route, _) in EXCEPTIONS.iter() {
+    for (route, _) in &EXCEPTIONS {
         assert!(missing.remove(*route), "the server has no {route}");
     }
     for seed in 0..SEEDS_MAX {
@@ -52,7 +52,7 @@ fn the_workload_sends_every_route_parameter_and_method() {
         plan.workload.crash_per_mille = 1;
         plan.workload.api = format!("mixed rest grpc gateway {}", FEATURES[seed as usize % FEATURES.len()]);
         for request in record(&plan).0.history.iter().flat_map(|operation| operation.op.http_requests()) {
-            for used in uses(&document, &request).iter() {
+            for used in &uses(&document, &request) {
                 missing.remove(used);
             }
         }

@@ -82,7 +82,7 @@ impl Message {
 
     pub(super) fn to_protobuf(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        for ((number, _), item) in self.0.iter() {
+        for ((number, _), item) in &self.0 {
             item.write(u64::from(*number), &mut out);
         }
         out
@@ -108,7 +108,7 @@ impl Item {
             Self::Text(text) => write(LENGTH_DELIMITED, text.len() as u64, text.as_bytes()),
             Self::Message(message) => Self::Bytes(message.to_protobuf().into()).write(number, out),
             Self::Repeated(items) => {
-                for item in items.iter() {
+                for item in items {
                     item.write(number, out);
                 }
             }
