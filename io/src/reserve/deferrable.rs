@@ -84,11 +84,10 @@ mod tests {
 
     #[test]
     fn deferrable_write_cannot_take_space_released_from_the_reserve() {
-        let dir = std::env::temp_dir().join(format!("quorate-patient-{}", std::process::id()));
-        std::fs::create_dir_all(&dir).unwrap();
-        let reserve = Reserve::open(&DynDisk::new(RealDisk), &dir, 1 << 20, 0).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let reserve = Reserve::open(&DynDisk::new(RealDisk), dir.path(), 1 << 20, 0).unwrap();
         let file = DeferrableFile::new(
-            DynDisk::new(RealDisk).open(&dir.join("file"), OpenMode::Create).unwrap(),
+            DynDisk::new(RealDisk).open(&dir.path().join("file"), OpenMode::Create).unwrap(),
             Some(reserve.clone()),
         );
         let write = || file.write_at(0, b"x").map_err(|error| error.kind());
@@ -100,6 +99,5 @@ mod tests {
         reserve.spend(operation).unwrap();
         assert_eq!(attempts, [Ok(()), Err(io::ErrorKind::StorageFull)]);
         assert_eq!(write(), Ok(()));
-        std::fs::remove_dir_all(dir).unwrap();
     }
 }

@@ -47,8 +47,6 @@ use crate::sync::timings::{Histogram, Timings};
 pub use open::{LogDir, OpenError, OpenedLog, open};
 pub(crate) use open::{LogSummary, peek, scan_dir};
 pub use reader::LogReader;
-#[cfg(test)]
-pub(crate) use tests::TempDir as TestDir;
 pub(crate) use usage::LogSize;
 
 /// The default limit on writes in flight. Only a follower or a state machine that lags needs older entries.

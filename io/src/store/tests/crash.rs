@@ -2,8 +2,9 @@
 
 use openraft::storage::RaftStateMachine;
 use quorate_core::LogId;
+use tempfile::TempDir;
 
-use super::fixture::{Change, CrashDisk, Fixture, Pairs, TempDir, block_on, change_model, manifest, pairs};
+use super::fixture::{Change, CrashDisk, Fixture, Pairs, block_on, change_model, file_names, manifest, pairs};
 use crate::store::StoreError;
 
 fn changes(tag: u8, count: u8) -> Vec<Change> {
@@ -89,14 +90,14 @@ fn crash_at_every_step(op: CrashOperation) {
         };
         let mut cut = 0;
         loop {
-            let dir = TempDir::new();
+            let dir = TempDir::new().unwrap();
             let done = interrupted(&dir, op, cut).await;
             let fx = Fixture::open(Some((&CrashDisk::healthy(), &dir))).await;
             let fx = fx.unwrap_or_else(|error| panic!("{op:?} cut after {cut}: {error}"));
             let found = (fx.store.applied(), pairs(&fx.store.view()));
             assert!(found == after || (!done && found == before), "{op:?} cut after {cut}: {:?}", found.0);
-            let stores = dir.names().iter().filter(|name| name.starts_with("store-")).count();
-            assert_eq!(stores, 1, "{:?}", dir.names());
+            let stores = file_names(&dir).iter().filter(|name| name.starts_with("store-")).count();
+            assert_eq!(stores, 1, "{:?}", file_names(&dir));
             fx.close().await;
             if done {
                 assert!(cut > 2, "{op:?} was cut {cut} times only");
@@ -130,7 +131,7 @@ fn reopen_interrupted() {
 #[test]
 fn failed_commit_is_not_retried() {
     block_on(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let disk = CrashDisk::healthy();
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         fx.apply(1, &changes(1, 40)).await;

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use quorate_core::{LogId, StateRef};
+use tempfile::TempDir;
 
-use super::fixture::{Change, CrashDisk, Fixture, TempDir, block_on, manifest, pairs};
+use super::fixture::{Change, CrashDisk, Fixture, block_on, file_names, manifest, pairs};
 
 fn put(n: u8, value: u8) -> Change {
     (vec![n], Some(vec![value; 500]))
@@ -18,7 +19,7 @@ fn changes(value: u8) -> Vec<Change> {
 #[test]
 fn commit_waits_for_space_without_advancing_the_durable_index() {
     block_on(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let disk = CrashDisk::healthy();
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         fx.apply(1, &changes(1)).await;
@@ -50,7 +51,7 @@ fn commit_waits_for_space_without_advancing_the_durable_index() {
 #[test]
 fn restart_on_a_full_disk_recovers_the_previous_commit() {
     block_on(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let disk = CrashDisk::healthy();
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         fx.apply(1, &changes(1)).await;
@@ -88,7 +89,7 @@ fn restart_on_a_full_disk_recovers_the_previous_commit() {
 #[test]
 fn snapshot_transfer_to_a_full_disk_fails_and_leaves_no_file() {
     block_on(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let disk = CrashDisk::healthy();
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         let mut leader = Fixture::open(None).await.unwrap();
@@ -110,7 +111,7 @@ fn snapshot_transfer_to_a_full_disk_fails_and_leaves_no_file() {
             assert_eq!(rejected.unwrap_err().kind(), std::io::ErrorKind::StorageFull);
             disk.set_full(false);
             fx.store.staging_dir().unwrap().0.jobs.run(|_| ()).await.unwrap();
-            assert_eq!(dir.names(), ["CURRENT", "store-1.db"]);
+            assert_eq!(file_names(&dir), ["CURRENT", "store-1.db"]);
         }
         assert!(fx.store.fault().is_none());
         let data = fx.receive(&snapshot).await;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::ops::Bound;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
@@ -14,6 +14,7 @@ use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use quorate_core::disk::{Disk, File, OpenMode, Worker};
 use quorate_core::snapshot::Manifest;
 use quorate_core::{Context, Layout, LogId, Member, Membership, NodeId, StateMachine, StateMut, StateRef};
+use tempfile::TempDir;
 
 use crate::disk::jobs::Jobs;
 use crate::platform::{DynDisk, OrderedWatch};
@@ -26,27 +27,8 @@ use crate::tokio::{RealDisk, RealFile};
 pub type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
 pub type DurableSender = <OrderedWatch as Watch>::Sender<Option<LogId>>;
 
-/// A directory that is removed on drop.
-pub struct TempDir(pub PathBuf);
-
-impl TempDir {
-    pub fn new() -> Self {
-        static NEXT: AtomicU64 = AtomicU64::new(0);
-        let name = format!("quorate-store-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
-        let dir = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&dir).unwrap();
-        Self(dir)
-    }
-
-    pub fn names(&self) -> Vec<String> {
-        RealDisk.list(&self.0).unwrap()
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
+pub fn file_names(dir: &TempDir) -> Vec<String> {
+    RealDisk.list(dir.path()).unwrap()
 }
 
 /// The real disk, which fails after a set number of changes as if the process were killed. It can also be full: then
@@ -307,7 +289,7 @@ impl Fixture {
     pub async fn open_with(dir: Option<(&CrashDisk, &TempDir)>, dirty_bytes_max: u64) -> Result<Self, StoreError> {
         let location = match dir {
             None => StoreLocation::Memory,
-            Some((disk, dir)) => StoreLocation::Dir(store_dir(disk, &dir.0)),
+            Some((disk, dir)) => StoreLocation::Dir(store_dir(disk, dir.path())),
         };
         let disk = dir.map_or_else(CrashDisk::healthy, |(disk, _)| disk.clone());
         Self::open_machine(&disk, location, dirty_bytes_max, Arc::new(ScriptMachine)).await

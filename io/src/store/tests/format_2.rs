@@ -5,9 +5,10 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::atomic::Ordering::SeqCst;
 
 use quorate_core::{Command, NodeId, Stamp, StateRef};
+use tempfile::TempDir;
 
 use super::fixture::{
-    Change, CrashDisk, Fixture, Pairs, THRESHOLDS, TempDir, block_on, change_model, copy_of, encode, pairs,
+    Change, CrashDisk, Fixture, Pairs, THRESHOLDS, block_on, change_model, copy_of, encode, file_names, pairs,
 };
 use crate::disk::jobs::Priority;
 use crate::platform::DynDisk;
@@ -26,7 +27,7 @@ fn removed(keys: impl IntoIterator<Item = u8>) -> Vec<Change> {
 }
 
 fn value_files(dir: &TempDir) -> Vec<String> {
-    dir.names().into_iter().filter(|name| name.starts_with("values-")).collect()
+    file_names(dir).into_iter().filter(|name| name.starts_with("values-")).collect()
 }
 
 /// A store in format 2, and its model.
@@ -40,7 +41,7 @@ struct CheckedStore {
 
 impl CheckedStore {
     async fn new() -> Self {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let disk = CrashDisk::healthy();
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         fx.upgrade(1).await;
@@ -62,7 +63,7 @@ impl CheckedStore {
     /// The total length of the value files, after pending removals.
     async fn value_bytes(&self) -> usize {
         self.fx.store.staging_dir().unwrap().0.jobs.run(|_| ()).await.unwrap();
-        value_files(&self.dir).iter().map(|name| self.dir.0.join(name).metadata().unwrap().len() as usize).sum()
+        value_files(&self.dir).iter().map(|name| self.dir.path().join(name).metadata().unwrap().len() as usize).sum()
     }
 
     /// Checks the state before and after a restart. Returns the directory.
@@ -71,7 +72,7 @@ impl CheckedStore {
         assert!(pairs(&self.fx.store.view()) == self.model);
         self.fx.close().await;
         assert_eq!(
-            open::inspect(&DynDisk::new(RealDisk), &self.dir.0).unwrap().unwrap().pairs,
+            open::inspect(&DynDisk::new(RealDisk), self.dir.path()).unwrap().unwrap().pairs,
             self.model.len() as u64
         );
         let fx = Fixture::open(Some((&CrashDisk::healthy(), &self.dir))).await.unwrap();
@@ -174,7 +175,10 @@ fn rewrite_jobs_write_and_free_a_bounded_amount() {
             }
         }
         it.value_bytes().await;
-        assert_eq!(Vec::from_iter(it.dir.names().into_iter().filter(|name| name.ends_with(".db"))), ["store-3.db"]);
+        assert_eq!(
+            Vec::from_iter(file_names(&it.dir).into_iter().filter(|name| name.ends_with(".db"))),
+            ["store-3.db"]
+        );
         let written_max = steps.into_iter().max().unwrap();
         let freed_max = traffic.freed_max.load(SeqCst);
         assert!(written_max < JOB_BYTES_MAX && freed_max < JOB_BYTES_MAX, "wrote {written_max}, freed {freed_max}");
@@ -192,7 +196,7 @@ fn a_commit_waits_for_few_of_the_files_that_are_being_removed() {
         it.commit(&removed(0..100)).await;
         it.apply(&removed([0])).await;
         let jobs = it.fx.store.staging_dir().unwrap().0.jobs;
-        let dir = it.dir.0.clone();
+        let dir = it.dir.path().to_owned();
         let (resume, paused) = std::sync::mpsc::channel::<()>();
         jobs.post(move |_| _ = paused.recv());
         drop(view);
@@ -251,7 +255,7 @@ fn commit_of_large_values_does_not_lengthen_the_next_rewrite_step() {
 #[test]
 fn a_store_keeps_format_1_until_all_members_can_read_format_2() {
     block_on(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let disk = CrashDisk::healthy();
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         fx.apply(1, &large(0..50, 1)).await;
@@ -313,7 +317,7 @@ fn defragmentation_takes_several_passes_with_little_space_and_fails_with_none() 
 #[test]
 fn conversion_that_ran_out_of_space_is_retried_only_with_more_space() {
     block_on(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let disk = CrashDisk::healthy();
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         fx.apply(1, &large(0..200, 1)).await;
@@ -340,13 +344,13 @@ fn corrupt_truncated_or_missing_value_file_is_detected() {
             let mut it = CheckedStore::new().await;
             it.commit(&large([1], 1)).await;
             let dir = it.check().await;
-            let path = dir.0.join(&value_files(&dir)[0]);
+            let path = dir.path().join(&value_files(&dir)[0]);
             match corrupt(std::fs::read(&path).unwrap()) {
                 Some(bytes) => std::fs::write(&path, bytes).unwrap(),
                 None => std::fs::remove_file(&path).unwrap(),
             }
             let names_it = |error: Option<_>| matches!(error, Some(StoreError::Damaged { file, .. }) if file == path);
-            assert!(names_it(open::inspect(&DynDisk::new(RealDisk), &dir.0).err()));
+            assert!(names_it(open::inspect(&DynDisk::new(RealDisk), dir.path()).err()));
             let error = Fixture::open(Some((&CrashDisk::healthy(), &dir))).await.and_then(|fx| {
                 let view = fx.store.view();
                 let seen = Cell::new(false);

@@ -5,10 +5,9 @@ use std::ops::Bound;
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use proptest::prelude::*;
 use quorate_core::{LogId, StateRef};
+use tempfile::TempDir;
 
-use super::fixture::{
-    Change, CrashDisk, Fixture, Pairs, TempDir, block_on, change_model, copy_of, pairs, pairs_between,
-};
+use super::fixture::{Change, CrashDisk, Fixture, Pairs, block_on, change_model, copy_of, pairs, pairs_between};
 use crate::raft::state_machine::SnapshotBuilder;
 use crate::raft::types::log_id_from;
 use crate::store::StoreView;
@@ -216,7 +215,7 @@ proptest! {
         bounds in proptest::collection::vec((bound(), bound()), 50),
     ) {
         block_on(async {
-            let mut worlds = [World::new(None).await, World::new(Some(TempDir::new())).await];
+            let mut worlds = [World::new(None).await, World::new(Some(TempDir::new().unwrap())).await];
             // The in-memory world skips restarts, which would lose everything, so the two worlds then diverge.
             let comparable = !ops.iter().any(|op| matches!(op, Op::Restart));
             for (op, bounds) in ops.iter().zip(&bounds) {

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{Layout, LogId, Value};
+use tempfile::TempDir;
 
-use super::fixture::{CrashDisk, Fixture, TempDir, block_on, pairs, store_dir};
+use super::fixture::{CrashDisk, Fixture, block_on, pairs, store_dir};
 use crate::platform::DynDisk;
 use crate::store::index::IndexView;
 use crate::store::layer::BatchRow;
@@ -42,7 +43,7 @@ async fn with_writer(dir: &TempDir, job: impl FnOnce(&CrashDisk, StoreWriter, Ar
     fx.close().await;
 
     let crash_disk = CrashDisk::healthy();
-    let mut store_dir = store_dir(&crash_disk, &dir.0);
+    let mut store_dir = store_dir(&crash_disk, dir.path());
     store_dir.thresholds = Thresholds::default();
     let jobs = store_dir.jobs.clone();
     let done = jobs.run(move |disk| {
@@ -74,7 +75,7 @@ fn pausing(freeze: &FrozenLayer, pause: impl Fn(u64) + Send + 'static) -> PacerS
 
 /// Commits with a fault in one pause, retries with free space, and returns the reopened store's row count.
 async fn rows_after(fault: fn(&CrashDisk), faulty_pause: u64) -> usize {
-    let dir = TempDir::new();
+    let dir = TempDir::new().unwrap();
     with_writer(&dir, move |disk, mut writer, base| {
         let freeze = freeze_after(&base);
         let faulty = disk.clone();
@@ -113,7 +114,7 @@ fn a_commit_resumes_if_the_disk_fills_in_a_pause() {
 #[test]
 fn reads_do_not_wait_for_a_pause_after_an_old_reader_has_ended_during_a_commit() {
     for last_pause_of_reader in 3..=5 {
-        block_on(with_writer(&TempDir::new(), move |disk, mut writer, base| {
+        block_on(with_writer(&TempDir::new().unwrap(), move |disk, mut writer, base| {
             let mut commit = |base: Arc<IndexView>, pause: Box<dyn Fn(u64) + Send>| {
                 let freeze = freeze_after(&base);
                 match writer.commit_paced(&DynDisk::new(disk.clone()), &freeze, pausing(&freeze, pause)).unwrap().0 {

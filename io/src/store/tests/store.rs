@@ -9,9 +9,10 @@ use openraft::async_runtime::watch::{WatchReceiver, WatchSender};
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use quorate_core::snapshot::CHUNK_BYTES;
 use quorate_core::{Command, Context, LogId, Member, Membership, NodeId, Stamp, StateMachine, StateMut, StateRef};
+use tempfile::TempDir;
 
 use super::fixture::{
-    ALL_DURABLE, Change, CrashDisk, Fixture, Pairs, TempDir, block_on, encode, manifest, pairs, store_dir,
+    ALL_DURABLE, Change, CrashDisk, Fixture, Pairs, block_on, encode, file_names, manifest, pairs, store_dir,
 };
 use crate::raft::state_machine::StoreLocation;
 use crate::raft::types::{membership_from, membership_to, raft};
@@ -27,7 +28,7 @@ fn put(key: &str, value: &str) -> Change {
 #[test]
 fn commit_waits_for_the_log_and_survives_a_dropped_builder() {
     block_on(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let mut fx = Fixture::open(Some((&CrashDisk::healthy(), &dir))).await.unwrap();
         fx.durable.send(Some(LogId::new(1, 4))).unwrap();
         fx.apply(5, &[put("a", "1")]).await;
@@ -51,7 +52,7 @@ fn commit_waits_for_the_log_and_survives_a_dropped_builder() {
 #[test]
 fn views_stay_readable_if_a_commit_comes_after_the_store_is_closed() {
     block_on(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let mut fx = Fixture::open(Some((&CrashDisk::healthy(), &dir))).await.unwrap();
         fx.apply(1, &[put("a", "1")]).await;
         fx.store.close().await;
@@ -65,7 +66,7 @@ fn views_stay_readable_if_a_commit_comes_after_the_store_is_closed() {
 #[test]
 fn applied_state_is_what_was_durable_when_opened() {
     block_on(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let mut fx = Fixture::open(Some((&CrashDisk::healthy(), &dir))).await.unwrap();
         assert!(fx.store.get_current_snapshot().await.unwrap().is_none());
         let voters = [NodeId(3)].into();
@@ -91,7 +92,7 @@ fn applied_state_is_what_was_durable_when_opened() {
 #[test]
 fn slow_commits_bound_the_dirty_bytes() {
     block_on(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let disk = CrashDisk::healthy();
         let mut fx = Fixture::open_with(Some((&disk, &dir)), 1_000).await.unwrap();
         fx.durable.send(None).unwrap();
@@ -129,7 +130,7 @@ fn duplicate_write_is_ignored_after_restart_and_snapshot_install() {
     let value = |fx: &Fixture| pairs(&fx.store.view());
     let is = |value: &str| Pairs::from([(vec![0xff, 0, b'w'], value.into())]);
     block_on(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let mut fx = Fixture::open(Some((&CrashDisk::healthy(), &dir))).await.unwrap();
         for (index, payload) in [member(3), write(0, "old"), write(1, "new"), write(0, "old")].into_iter().enumerate() {
             fx.apply_payload(index as u64, payload).await.unwrap();
@@ -194,11 +195,11 @@ impl StateMachine for SharingMachine {
 #[test]
 fn a_read_in_flight_does_not_free_a_large_committed_layer() {
     block_on(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let disk = CrashDisk::healthy();
         let shared = Arc::<[u8]>::from([7; 600]);
         let machine = Arc::new(SharingMachine(shared.clone()));
-        let store_dir = store_dir(&disk, &dir.0);
+        let store_dir = store_dir(&disk, dir.path());
         let worker = store_dir.jobs.clone();
         let is_freed = || Arc::strong_count(&shared) == 2;
         let mut fx = Fixture::open_machine(&disk, StoreLocation::Dir(store_dir), u64::MAX, machine).await.unwrap();
@@ -235,7 +236,7 @@ fn an_entry_is_applied_once() {
 #[test]
 fn snapshot_install_fences_a_commit_in_flight() {
     block_on(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let mut fx = Fixture::open(Some((&CrashDisk::healthy(), &dir))).await.unwrap();
         fx.apply(1, &[put("old", "1")]).await;
         let held = fx.store.view();
@@ -245,16 +246,16 @@ fn snapshot_install_fences_a_commit_in_flight() {
         let snapshot = leader.build().await.unwrap();
         let data = fx.receive(&snapshot).await;
         fx.store.install_snapshot(&snapshot.meta, data).await.unwrap();
-        let old_file = std::fs::read(dir.0.join("store-1.db")).unwrap();
+        let old_file = std::fs::read(dir.path().join("store-1.db")).unwrap();
         let built = builder.build_snapshot().await.unwrap();
-        assert_eq!(std::fs::read(dir.0.join("store-1.db")).unwrap(), old_file, "written after the switch");
+        assert_eq!(std::fs::read(dir.path().join("store-1.db")).unwrap(), old_file, "written after the switch");
         assert_eq!(built.meta.last_log_id, None, "only the install reports its snapshot");
         assert_eq!(fx.store.state_hash().unwrap(), leader.store.state_hash().unwrap());
         assert_eq!(&held.get(b"old").unwrap()[..], b"1");
-        assert_eq!(dir.names(), ["CURRENT", "store-1.db", "store-2.db"]);
+        assert_eq!(file_names(&dir), ["CURRENT", "store-1.db", "store-2.db"]);
         drop((held, builder, built));
         fx.close().await;
-        assert_eq!(dir.names(), ["CURRENT", "store-2.db"]);
+        assert_eq!(file_names(&dir), ["CURRENT", "store-2.db"]);
         let fx = Fixture::open(Some((&CrashDisk::healthy(), &dir))).await.unwrap();
         assert_eq!(fx.store.state_hash().unwrap(), leader.store.state_hash().unwrap());
     });
@@ -263,7 +264,7 @@ fn snapshot_install_fences_a_commit_in_flight() {
 #[test]
 fn installing_an_applied_snapshot_only_makes_the_state_durable() {
     block_on(async {
-        for dir in [None, Some(TempDir::new())] {
+        for dir in [None, Some(TempDir::new().unwrap())] {
             let disk = CrashDisk::healthy();
             let mut fx = Fixture::open(dir.as_ref().map(|dir| (&disk, dir))).await.unwrap();
             fx.apply(1, &[put("a", "1")]).await;
@@ -282,7 +283,7 @@ fn installing_an_applied_snapshot_only_makes_the_state_durable() {
 #[test]
 fn invalid_snapshot_transfer_is_rejected_and_leaves_no_file() {
     block_on(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let mut fx = Fixture::open(Some((&CrashDisk::healthy(), &dir))).await.unwrap();
         let mut leader = Fixture::open(None).await.unwrap();
         let big: Vec<Change> = (0..3).map(|n| (vec![n], Some(vec![n; CHUNK_BYTES]))).collect();
@@ -302,7 +303,7 @@ fn invalid_snapshot_transfer_is_rejected_and_leaves_no_file() {
         }
         let mut receiver = fx.store.stage(manifest(&snapshot));
         receiver.chunk(chunks[0].clone()).await.unwrap();
-        assert_eq!(dir.names().iter().filter(|name| name.starts_with("store-")).count(), 2);
+        assert_eq!(file_names(&dir).iter().filter(|name| name.starts_with("store-")).count(), 2);
         assert!(receiver.finish(reader.trailer()).await.is_err());
         drop(receiver);
         let data = fx.receive(&snapshot).await;
@@ -310,14 +311,14 @@ fn invalid_snapshot_transfer_is_rejected_and_leaves_no_file() {
         assert_eq!(fx.store.state_hash().unwrap(), leader.store.state_hash().unwrap());
         fx.close().await;
         // Every transfer uses a generation number.
-        assert_eq!(dir.names(), ["CURRENT", "store-6.db"]);
+        assert_eq!(file_names(&dir), ["CURRENT", "store-6.db"]);
     });
 }
 
 #[test]
 fn snapshot_that_contradicts_its_metadata_is_rejected() {
     block_on(async {
-        for dir in [None, Some(TempDir::new())] {
+        for dir in [None, Some(TempDir::new().unwrap())] {
             let disk = CrashDisk::healthy();
             let mut fx = Fixture::open(dir.as_ref().map(|dir| (&disk, dir))).await.unwrap();
             fx.apply(1, &[put("a", "1")]).await;
@@ -332,7 +333,7 @@ fn snapshot_that_contradicts_its_metadata_is_rejected() {
             assert_eq!(&fx.store.view().get(b"a").unwrap()[..], b"1");
             fx.close().await;
             if let Some(dir) = dir {
-                assert_eq!(dir.names(), ["CURRENT", "store-1.db"]);
+                assert_eq!(file_names(&dir), ["CURRENT", "store-1.db"]);
             }
         }
     });
@@ -341,7 +342,7 @@ fn snapshot_that_contradicts_its_metadata_is_rejected() {
 #[test]
 fn concurrent_snapshot_transfers_are_isolated() {
     block_on(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let mut fx = Fixture::open(Some((&CrashDisk::healthy(), &dir))).await.unwrap();
         let mut leader = Fixture::open(None).await.unwrap();
         leader.apply(8, &[put("a", "8"), put("gone", "8")]).await;
@@ -355,15 +356,15 @@ fn concurrent_snapshot_transfers_are_isolated() {
         fx.store.install_snapshot(&older.meta, older_data).await.unwrap();
         assert_eq!(fx.store.state_hash().unwrap(), leader.store.state_hash().unwrap());
         fx.close().await;
-        assert_eq!(dir.names(), ["CURRENT", "store-3.db"]);
+        assert_eq!(file_names(&dir), ["CURRENT", "store-3.db"]);
     });
 }
 
 #[test]
 fn commit_from_a_stale_position_is_superseded() {
     block_on(async {
-        let dir = TempDir::new();
-        let store_dir = store_dir(&CrashDisk::healthy(), &dir.0);
+        let dir = TempDir::new().unwrap();
+        let store_dir = store_dir(&CrashDisk::healthy(), dir.path());
         let jobs = store_dir.jobs.clone();
         let outcome = jobs.run(move |disk| {
             let base = Arc::new(open::open(disk, &store_dir).unwrap());
@@ -419,10 +420,10 @@ fn excess_dirty_bytes_signal_pressure() {
 #[test]
 fn newer_corrupt_or_missing_current_file_fails_open() {
     block_on(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let disk = CrashDisk::healthy();
         Fixture::open(Some((&disk, &dir))).await.unwrap().close().await;
-        let current = dir.0.join("CURRENT");
+        let current = dir.path().join("CURRENT");
         let good = std::fs::read(&current).unwrap();
         assert_eq!(good, b"QCUR\x01\0\0\0\x01\0\0\0\0\0\0\0\xb0\x59\x95\xc9", "format 1 as it was first written");
         let error = async || Fixture::open(Some((&disk, &dir))).await.err().unwrap();
@@ -437,10 +438,10 @@ fn newer_corrupt_or_missing_current_file_fails_open() {
         std::fs::write(&current, &corrupt).unwrap();
         assert!(matches!(error().await, StoreError::Damaged { .. }));
         std::fs::write(&current, &good).unwrap();
-        std::fs::rename(dir.0.join("store-1.db"), dir.0.join("store-2.db")).unwrap();
+        std::fs::rename(dir.path().join("store-1.db"), dir.path().join("store-2.db")).unwrap();
         assert!(error().await.to_string().contains("store-1.db"));
         let _ = std::fs::remove_file(&current);
-        std::fs::write(dir.0.join("store-2.db"), b"").unwrap();
+        std::fs::write(dir.path().join("store-2.db"), b"").unwrap();
         assert!(error().await.to_string().contains("CURRENT"));
     });
 }
@@ -449,7 +450,7 @@ fn newer_corrupt_or_missing_current_file_fails_open() {
 #[test]
 fn corruption_found_while_sending_a_snapshot_faults_the_store() {
     block_on(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let disk = CrashDisk::healthy();
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         let pairs: Vec<_> = (0..600).map(|n| (format!("key{n:04}").into_bytes(), Some(vec![b'x'; 5000]))).collect();
@@ -458,7 +459,7 @@ fn corruption_found_while_sending_a_snapshot_faults_the_store() {
         fx.close().await;
         // Reopen to empty redb's cache, which holds a third of the data.
         let fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
-        let path = dir.0.join("store-1.db");
+        let path = dir.path().join("store-1.db");
         let mut bytes = std::fs::read(&path).unwrap();
         for block in bytes.chunks_mut(4096).skip(5).filter(|block| block.windows(8).any(|run| run == b"xxxxxxxx")) {
             block[2000] ^= 1;

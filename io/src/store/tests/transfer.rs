@@ -3,6 +3,7 @@
 use futures_util::FutureExt;
 use openraft::storage::RaftStateMachine;
 use quorate_core::NodeId;
+use tempfile::TempDir;
 
 use super::fixture::*;
 use crate::snapshot::ChunkReader;
@@ -32,7 +33,7 @@ fn transfer_resumes_after_any_chunk() {
         let snapshot = leader.build().await.unwrap();
         let manifest = manifest(&snapshot);
         for cut_after in 0..9 {
-            let dir = TempDir::new();
+            let dir = TempDir::new().unwrap();
             let disk = CrashDisk::healthy();
             let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
             let mut receiving = fx.store.receive(LEADER, manifest.clone());
@@ -67,7 +68,7 @@ fn transfer_is_cancel_safe() {
         let mut leader = leader().await;
         let snapshot = leader.build().await.unwrap();
         let manifest = manifest(&snapshot);
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let disk = CrashDisk::healthy();
         let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         let mut reader = snapshot.snapshot.chunks().unwrap();
@@ -111,7 +112,7 @@ fn unobserved_disk_failure_ends_the_transfer() {
         let mut leader = leader().await;
         let snapshot = leader.build().await.unwrap();
         let manifest = manifest(&snapshot);
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let disk = CrashDisk::healthy();
         let fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         let mut reader = snapshot.snapshot.chunks().unwrap();
@@ -151,7 +152,7 @@ fn expired_and_failed_partial_snapshots_are_removed() {
     block_on(async {
         let mut leader = leader().await;
         let snapshot = leader.build().await.unwrap();
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let disk = CrashDisk::healthy();
         let fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
         let begin = async || {
@@ -161,13 +162,13 @@ fn expired_and_failed_partial_snapshots_are_removed() {
         };
         let names = async || {
             fx.store.staging_dir().unwrap().0.jobs.run(|_| ()).await.unwrap();
-            dir.names().len()
+            file_names(&dir).len()
         };
         drop(begin().await);
         fx.store.partial_snapshots().expire(false);
-        assert_eq!(names().await, 3, "{:?}", dir.names());
+        assert_eq!(names().await, 3, "{:?}", file_names(&dir));
         fx.store.partial_snapshots().expire(true);
-        assert_eq!(names().await, 2, "{:?}", dir.names());
+        assert_eq!(names().await, 2, "{:?}", file_names(&dir));
         let mut corrupt = begin().await;
         corrupt.receiver().chunk(vec![0; 99].into()).await.unwrap_err();
         drop(corrupt);

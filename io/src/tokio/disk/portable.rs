@@ -49,19 +49,17 @@ mod tests {
 
     #[test]
     fn sparse_reserve_detects_a_full_disk_and_segments_are_allocated() {
-        let dir = std::env::temp_dir().join(format!("quorate-portable-{}", std::process::id()));
-        RealDisk.create_dir_all(&dir).unwrap();
-        let reserve = Reserve::open(&DynDisk::new(RealDisk), &dir, 1 << 20, 0).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let reserve = Reserve::open(&DynDisk::new(RealDisk), dir.path(), 1 << 20, 0).unwrap();
         assert!(reserve.is_sparse() && !reserve.is_full());
-        RealDisk.remove(&dir.join(FILE_NAME)).unwrap();
-        let more_than_fits = RealDisk.volume_bytes(&dir).unwrap() + 1;
-        assert!(Reserve::open(&DynDisk::new(RealDisk), &dir, more_than_fits, 0).unwrap().is_full());
+        RealDisk.remove(&dir.path().join(FILE_NAME)).unwrap();
+        let more_than_fits = RealDisk.volume_bytes(dir.path()).unwrap() + 1;
+        assert!(Reserve::open(&DynDisk::new(RealDisk), dir.path(), more_than_fits, 0).unwrap().is_full());
 
-        let segment = RealDisk.open(&dir.join("segment"), OpenMode::CreateNew).unwrap();
+        let segment = RealDisk.open(&dir.path().join("segment"), OpenMode::CreateNew).unwrap();
         segment.allocate(3 << 19).unwrap();
         assert!(segment.is_reserved().unwrap());
         segment.clear(5 << 19).unwrap();
         assert!(segment.is_reserved().unwrap());
-        std::fs::remove_dir_all(dir).unwrap();
     }
 }

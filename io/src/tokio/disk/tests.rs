@@ -1,28 +1,10 @@
 //! Tests of behaviour that the real disk has and the simulated one lacks.
 
-use std::path::PathBuf;
-
 use ::tokio::runtime::{Builder, Runtime};
 use ::tokio::task::{LocalSet, spawn_blocking};
+use tempfile::TempDir;
 
 use super::*;
-
-/// A temporary directory that is removed on drop.
-struct Dir(PathBuf);
-
-impl Dir {
-    fn new(name: &str) -> Self {
-        let dir = std::env::temp_dir().join(format!("quorate-disk-{}-{name}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
-        Self(dir)
-    }
-}
-
-impl Drop for Dir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
 
 fn multi_threaded() -> Runtime {
     Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap()
@@ -30,8 +12,8 @@ fn multi_threaded() -> Runtime {
 
 #[test]
 fn file_is_readable_from_every_kind_of_runtime_thread() {
-    let dir = Dir::new("hosts");
-    let file = RealDisk.open(&dir.0.join("file"), OpenMode::Create).unwrap();
+    let dir = TempDir::new().unwrap();
+    let file = RealDisk.open(&dir.path().join("file"), OpenMode::Create).unwrap();
     file.write_at(0, b"content").unwrap();
     let file = std::sync::Arc::new(file);
     let read = {
@@ -72,42 +54,42 @@ fn file_is_readable_from_every_kind_of_runtime_thread() {
 /// Simulates a network file system whose server restarted and lost the lock.
 #[test]
 fn lock_taken_over_by_another_process_is_detected() {
-    let dir = Dir::new("lock");
-    let mut first = RealDisk.lock(&dir.0).unwrap();
+    let dir = TempDir::new().unwrap();
+    let mut first = RealDisk.lock(dir.path()).unwrap();
     RealDisk.take(&mut first).unwrap();
-    assert_eq!(RealDisk.lock(&dir.0).unwrap_err().kind(), io::ErrorKind::WouldBlock);
-    assert!(!RealDisk.is_taken(&dir.0, &first).unwrap(), "an attempt takes nothing");
+    assert_eq!(RealDisk.lock(dir.path()).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+    assert!(!RealDisk.is_taken(dir.path(), &first).unwrap(), "an attempt takes nothing");
     first.dir.unlock().unwrap();
     first.file.unlock().unwrap();
-    assert!(!RealDisk.is_taken(&dir.0, &first).unwrap(), "no other process has it yet");
-    let mut second = RealDisk.lock(&dir.0).unwrap();
-    assert!(!RealDisk.is_taken(&dir.0, &first).unwrap(), "it may only want to read");
+    assert!(!RealDisk.is_taken(dir.path(), &first).unwrap(), "no other process has it yet");
+    let mut second = RealDisk.lock(dir.path()).unwrap();
+    assert!(!RealDisk.is_taken(dir.path(), &first).unwrap(), "it may only want to read");
     RealDisk.take(&mut second).unwrap();
-    assert!(RealDisk.is_taken(&dir.0, &first).unwrap());
-    assert!(!RealDisk.is_taken(&dir.0, &second).unwrap());
-    fs::remove_file(dir.0.join(LOCK)).unwrap();
-    assert!(!RealDisk.is_taken(&dir.0, &second).unwrap(), "an operator may delete the file");
+    assert!(RealDisk.is_taken(dir.path(), &first).unwrap());
+    assert!(!RealDisk.is_taken(dir.path(), &second).unwrap());
+    fs::remove_file(dir.path().join(LOCK)).unwrap();
+    assert!(!RealDisk.is_taken(dir.path(), &second).unwrap(), "an operator may delete the file");
 }
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn create_dir_all_tolerates_ancestors_that_cannot_be_synced() {
-    let dir = Dir::new("above");
+    let dir = TempDir::new().unwrap();
     // procfs cannot sync directories, and this path leads through some.
-    let through = Path::new("/proc/self/root").join(dir.0.strip_prefix("/").unwrap());
+    let through = Path::new("/proc/self/root").join(dir.path().strip_prefix("/").unwrap());
     assert!(cannot_be_synced(&RealDisk.sync_dir(Path::new("/proc/self")).unwrap_err()));
     for _ in 0..2 {
         RealDisk.create_dir_all(&through.join("data/store")).unwrap();
     }
-    assert!(dir.0.join("data/store").is_dir());
+    assert!(dir.path().join("data/store").is_dir());
 }
 
 #[test]
 fn removed_or_replaced_directory_is_not_held() {
-    let dir = Dir::new("held");
+    let dir = TempDir::new().unwrap();
     let disk = RealDisk;
-    let data = dir.0.join("data");
-    let aside = dir.0.join("aside");
+    let data = dir.path().join("data");
+    let aside = dir.path().join("aside");
     disk.create_dir_all(&data).unwrap();
     let lock = disk.lock(&data).unwrap();
     assert!(disk.holds(&data, &lock).unwrap());

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use quorate_core::bootstrap::InitialCluster;
 use quorate_core::wire::{Reason, WriteError};
 use quorate_core::{Context, MemberStatus, NodeStatus, StateMachine, StateMut};
+use tempfile::TempDir;
 
 use crate::node::{MemberError, Node, NodeConfig, Storage};
 use crate::platform::AsyncRuntime;
 use crate::platform::Runtime;
-use crate::raft::log_store::TestDir;
 use crate::request::Consistency;
 use crate::tokio::small_disk::{SmallDisk, SmallPlatform};
 
@@ -40,7 +40,7 @@ fn command(key: u64) -> Bytes {
 struct Cluster {
     nodes: Vec<Node>,
     disks: Vec<SmallDisk>,
-    dirs: Vec<TestDir>,
+    dirs: Vec<TempDir>,
     addrs: Vec<String>,
     /// Keys that were acknowledged.
     written: u64,
@@ -54,7 +54,7 @@ impl Cluster {
     async fn on(disks: Vec<SmallDisk>) -> Self {
         let count = disks.len();
         let addrs = ports::addrs(count);
-        let dirs = (0..count).map(|_| TestDir::new()).collect();
+        let dirs = (0..count).map(|_| TempDir::new().unwrap()).collect();
         let mut cluster = Self { nodes: Vec::new(), disks, dirs, addrs, written: 0 };
         for number in 0..count {
             let node = cluster.boot(number).await;
@@ -67,7 +67,7 @@ impl Cluster {
     async fn boot(&self, number: usize) -> Node {
         let members = self.addrs.iter().enumerate().map(|(n, addr)| (format!("n{n}"), vec![addr.clone()])).collect();
         let name = format!("n{number}");
-        let mut config = NodeConfig::durable(&name, &self.dirs[number].0).listen(&self.addrs[number]);
+        let mut config = NodeConfig::durable(&name, self.dirs[number].path()).listen(&self.addrs[number]);
         config.initial_cluster = InitialCluster { token: "full".to_owned(), members };
         config.reserve_bytes = 4 << 20;
         config.log.options.segment_bytes = 256 << 10;

@@ -11,8 +11,8 @@ use quorate_core::disk::Disk;
 use quorate_core::log::format::LogIdentity;
 use quorate_core::log::writer::LogOptions;
 use quorate_core::{LogId, NodeId, Payload};
+use tempfile::TempDir;
 
-use super::TempDir;
 use crate::disk::jobs::Jobs;
 use crate::node::{StartError, exit_code};
 use crate::platform::{DynDisk, Runtime};
@@ -39,8 +39,8 @@ impl Fixture {
     }
 
     fn on(disk: SmallDisk) -> Self {
-        let dir = TempDir::new();
-        let reserve = Reserve::open(&DynDisk::new(disk.clone()), &dir.0, RESERVE, SEGMENT).unwrap();
+        let dir = TempDir::new().unwrap();
+        let reserve = Reserve::open(&DynDisk::new(disk.clone()), dir.path(), RESERVE, SEGMENT).unwrap();
         assert!(!reserve.is_full());
         Self { dir, disk, reserve }
     }
@@ -49,24 +49,28 @@ impl Fixture {
         let (durable, _) = C::watch_channel(None);
         let jobs = Jobs::start(&DynDisk::new(self.disk.clone()), "log reads");
         let fresh = LogIdentity { uuid: 77, node_id: NodeId(1) };
-        let log_dir =
-            LogDir { disk: &DynDisk::new(self.disk.clone()), jobs: &jobs, path: &self.dir.0, reserve: &self.reserve };
+        let log_dir = LogDir {
+            disk: &DynDisk::new(self.disk.clone()),
+            jobs: &jobs,
+            path: self.dir.path(),
+            reserve: &self.reserve,
+        };
         let options = LogOptions { segment_bytes: SEGMENT, ..LogOptions::default() };
         open(log_dir, LogConfig { options, ..LogConfig::default() }, fresh, None, durable).await
     }
 
     /// Reopens the reserve and the log, as a node's start does.
     async fn restart(&mut self) -> Result<OpenedLog, OpenError> {
-        self.reserve = Reserve::open(&DynDisk::new(self.disk.clone()), &self.dir.0, RESERVE, SEGMENT).unwrap();
+        self.reserve = Reserve::open(&DynDisk::new(self.disk.clone()), self.dir.path(), RESERVE, SEGMENT).unwrap();
         self.open().await
     }
 
     fn reserved(&self) -> u64 {
-        std::fs::metadata(self.dir.0.join(reserve::FILE_NAME)).unwrap().len()
+        std::fs::metadata(self.dir.path().join(reserve::FILE_NAME)).unwrap().len()
     }
 
     fn segment_lens(&self) -> Vec<u64> {
-        let names = self.disk.list(&self.dir.0).unwrap();
+        let names = self.disk.list(self.dir.path()).unwrap();
         names.iter().filter(|name| name.starts_with("log-")).map(|name| self.disk.len_of(name)).collect()
     }
 }

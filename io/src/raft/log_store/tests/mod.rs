@@ -3,9 +3,7 @@
 mod full_disk;
 mod panics;
 
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use openraft::storage::{IOFlushed, RaftLogStorage};
@@ -17,6 +15,7 @@ use quorate_core::identity::FILE_NAME;
 use quorate_core::log::format::{BLOCK_BYTES, LogIdentity, segment_name, spare_name};
 use quorate_core::log::writer::LogOptions;
 use quorate_core::{Context, LogId, NodeId, Payload, StateMachine, StateMut, Vote};
+use tempfile::TempDir;
 
 use super::{LogConfig, LogDir, LogSize, LogStore, OpenError, OpenedLog, open, peek};
 use crate::disk::jobs::Jobs;
@@ -37,25 +36,6 @@ impl StateMachine for NoopMachine {
     }
 }
 
-/// A temporary directory that is removed on drop.
-pub(crate) struct TempDir(pub(crate) PathBuf);
-
-impl TempDir {
-    pub(crate) fn new() -> Self {
-        static NEXT: AtomicU64 = AtomicU64::new(0);
-        let name = format!("quorate-log-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
-        let dir = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&dir).unwrap();
-        Self(dir)
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
-
 /// Small segments and a tiny cache, so that the suite reads from disk and rolls segments.
 fn config() -> LogConfig {
     let options = LogOptions { segment_bytes: 8 * BLOCK_BYTES, batch_bytes_max: 8192 };
@@ -65,9 +45,9 @@ fn config() -> LogConfig {
 async fn open_in(dir: &TempDir, applied: Option<LogId>) -> Result<OpenedLog, OpenError> {
     let (durable, _) = C::watch_channel(None);
     let jobs = Jobs::start(&DynDisk::new(RealDisk), "log reads");
-    let reserve = Reserve::open(&DynDisk::new(RealDisk), &dir.0, 1 << 20, 1 << 16).unwrap();
+    let reserve = Reserve::open(&DynDisk::new(RealDisk), dir.path(), 1 << 20, 1 << 16).unwrap();
     let fresh = LogIdentity { uuid: 77, node_id: NodeId(1) };
-    let log_dir = LogDir { disk: &DynDisk::new(RealDisk), jobs: &jobs, path: &dir.0, reserve: &reserve };
+    let log_dir = LogDir { disk: &DynDisk::new(RealDisk), jobs: &jobs, path: dir.path(), reserve: &reserve };
     open(log_dir, config(), fresh, applied, durable).await
 }
 
@@ -92,7 +72,7 @@ struct MemoryStoreBuilder;
 
 impl StoreBuilder<C, LogStore, StateMachineStore, TempDir> for DiskStoreBuilder {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachineStore), StorageError<C>> {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let opened = open_in(&dir, None).await.unwrap();
         Ok((dir, opened.store, machine().await))
     }
@@ -129,7 +109,7 @@ async fn append(store: &mut LogStore, entries: Vec<raft::Entry>) {
 #[test]
 fn restart_recovers_flushed_records_and_increments_the_boot_epoch() {
     Runtime::run(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let first = open_in(&dir, None).await.unwrap();
         assert_eq!((first.boot_epoch, first.has_history), (1, false));
         let mut store = first.store;
@@ -157,7 +137,7 @@ fn restart_recovers_flushed_records_and_increments_the_boot_epoch() {
 #[test]
 fn leader_that_conflicts_with_committed_entries_is_detected() {
     Runtime::run(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let mut store = open_in(&dir, None).await.unwrap().store;
         store.save_vote(&raft::Vote::new(5, NodeId(9))).await.unwrap();
         append(&mut store, (0..10).map(|i| entry(2, i)).chain((10..30).map(|i| entry(3, i))).collect()).await;
@@ -200,12 +180,12 @@ fn recorded_snapshot_is_required_unless_the_log_has_its_last_entry() {
     let id = LogId::new;
     for (snapshot, is_required) in [(id(2, 2), false), (id(6, 10), true), (id(4, 10), true), (id(4, 3), true)] {
         Runtime::run(async {
-            let dir = TempDir::new();
+            let dir = TempDir::new().unwrap();
             let mut store = open_in(&dir, None).await.unwrap().store;
             append(&mut store, (0..3).map(|i| entry(2, i)).chain([entry(5, 3)]).collect()).await;
             store.record_snapshot(snapshot).await.unwrap();
             store.close().await.unwrap();
-            let summary = peek(&Jobs::start(&DynDisk::new(RealDisk), "log reads"), &dir.0).await.unwrap().unwrap();
+            let summary = peek(&Jobs::start(&DynDisk::new(RealDisk), "log reads"), dir.path()).await.unwrap().unwrap();
             assert_eq!(summary.snapshot, is_required.then_some(snapshot));
         });
     }
@@ -214,14 +194,14 @@ fn recorded_snapshot_is_required_unless_the_log_has_its_last_entry() {
 #[test]
 fn corrupt_synced_entry_fails_open_with_file_and_offset() {
     Runtime::run(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let mut store = open_in(&dir, None).await.unwrap().store;
         for index in 0..5 {
             append(&mut store, vec![entry(1, index)]).await;
         }
         store.close().await.unwrap();
         drop(store);
-        let path = dir.0.join(quorate_core::log::format::segment_name(1));
+        let path = dir.path().join(quorate_core::log::format::segment_name(1));
         let mut bytes = std::fs::read(&path).unwrap();
         let at = bytes.windows(500).position(|w| w == [2; 500]).unwrap();
         bytes[at + 7] ^= 1;
@@ -234,7 +214,7 @@ fn corrupt_synced_entry_fails_open_with_file_and_offset() {
 
         std::fs::remove_file(&path).unwrap();
         assert!(matches!(open_in(&dir, None).await, Err(OpenError::Damage { .. })), "a lost log is not an empty one");
-        std::fs::write(dir.0.join(FILE_NAME), b"garbage").unwrap();
+        std::fs::write(dir.path().join(FILE_NAME), b"garbage").unwrap();
         assert!(matches!(open_in(&dir, None).await, Err(OpenError::Identity { .. })));
     });
 }
@@ -242,10 +222,10 @@ fn corrupt_synced_entry_fails_open_with_file_and_offset() {
 #[test]
 fn fenced_log_rejects_writes() {
     Runtime::run(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let mut store = open_in(&dir, None).await.unwrap().store;
         append(&mut store, vec![entry(1, 0)]).await;
-        let path = dir.0.join(quorate_core::log::format::segment_name(1));
+        let path = dir.path().join(quorate_core::log::format::segment_name(1));
         let before = std::fs::read(&path).unwrap();
         store.fence("another process has the directory");
         assert!(store.save_vote(&raft::Vote::new(7, NodeId(1))).await.is_err());
@@ -258,10 +238,10 @@ fn fenced_log_rejects_writes() {
 #[test]
 fn entry_corrupted_at_run_time_fails_the_read_and_the_log() {
     Runtime::run(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let mut store = open_in(&dir, None).await.unwrap().store;
         append(&mut store, (0..5).map(|i| entry(1, i)).collect()).await;
-        let path = dir.0.join(quorate_core::log::format::segment_name(1));
+        let path = dir.path().join(quorate_core::log::format::segment_name(1));
         let mut bytes = std::fs::read(&path).unwrap();
         let at = bytes.windows(500).position(|w| w == [2; 500]).unwrap();
         bytes[at + 7] ^= 1;
@@ -285,9 +265,9 @@ fn entry_corrupted_at_run_time_fails_the_read_and_the_log() {
 #[test]
 fn oversized_segment_is_corruption() {
     Runtime::run(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         open_in(&dir, None).await.unwrap().store.close().await.unwrap();
-        let path = dir.0.join(quorate_core::log::format::segment_name(1));
+        let path = dir.path().join(quorate_core::log::format::segment_name(1));
         std::fs::OpenOptions::new().write(true).open(&path).unwrap().set_len(1 << 40).unwrap();
         let error = open_in(&dir, None).await.unwrap_err();
         assert!(matches!(error, OpenError::Damage { .. }), "{error}");
@@ -298,7 +278,7 @@ fn oversized_segment_is_corruption() {
 /// The names and inode numbers of a log's segment files.
 fn segment_files(dir: &TempDir) -> Vec<(String, u64)> {
     use std::os::unix::fs::MetadataExt;
-    let entries = std::fs::read_dir(&dir.0).unwrap().map(Result::unwrap);
+    let entries = std::fs::read_dir(dir.path()).unwrap().map(Result::unwrap);
     let mut files: Vec<_> =
         entries.map(|e| (e.file_name().into_string().unwrap(), e.metadata().unwrap().ino())).collect();
     files.retain(|(name, _)| name.starts_with("log-"));
@@ -309,7 +289,7 @@ fn segment_files(dir: &TempDir) -> Vec<(String, u64)> {
 #[test]
 fn purged_segments_are_recycled_and_restart_removes_spares() {
     Runtime::run(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let mut store = open_in(&dir, None).await.unwrap().store;
         for index in 0..60 {
             append(&mut store, vec![entry(1, index)]).await;
@@ -347,7 +327,7 @@ fn purged_segments_are_recycled_and_restart_removes_spares() {
 #[test]
 fn recovery_never_resumes_from_a_spare_segment() {
     Runtime::run(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let mut store = open_in(&dir, None).await.unwrap().store;
         for index in 0..60 {
             append(&mut store, vec![entry(1, index)]).await;
@@ -360,7 +340,7 @@ fn recovery_never_resumes_from_a_spare_segment() {
             segment_files(&dir).into_iter().map(|(name, _)| name).partition(|name| name.ends_with(".spare"));
         let last = live.pop().unwrap();
         assert!(spare.len() > 8 && live.is_empty(), "{spare:?}, {live:?}");
-        std::fs::remove_file(dir.0.join(last)).unwrap();
+        std::fs::remove_file(dir.path().join(last)).unwrap();
         let error = open_in(&dir, Some(LogId::new(1, 59))).await.unwrap_err();
         assert!(matches!(error, OpenError::Damage { .. }), "{error}");
     });
@@ -370,14 +350,14 @@ fn recovery_never_resumes_from_a_spare_segment() {
 #[test]
 fn segment_with_a_reader_is_not_recycled() {
     Runtime::run(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         let mut store = open_in(&dir, None).await.unwrap().store;
         for index in 0..60 {
             append(&mut store, vec![entry(1, index)]).await;
         }
         let reading = lock(&store.shared.state).segments.clone();
         let content = || -> Vec<Vec<u8>> {
-            let read = |name: String| std::fs::read(dir.0.join(name));
+            let read = |name: String| std::fs::read(dir.path().join(name));
             let whole = |segment: &u64| read(segment_name(*segment)).or_else(|_| read(spare_name(*segment))).unwrap();
             reading.keys().map(whole).collect()
         };
@@ -408,7 +388,7 @@ fn segment_with_a_reader_is_not_recycled() {
 fn read_that_races_with_a_purge_succeeds() {
     Runtime::run(async {
         for is_deleted in [false, true] {
-            let dir = TempDir::new();
+            let dir = TempDir::new().unwrap();
             let mut store = open_in(&dir, None).await.unwrap().store;
             for index in 0..60 {
                 append(&mut store, vec![entry(1, index)]).await;
@@ -426,7 +406,7 @@ fn read_that_races_with_a_purge_succeeds() {
                 segment_files(&dir).into_iter().map(|(name, _)| name).filter(|name| name.ends_with(".spare")).collect();
             assert!(spares.len() > 8, "{spares:?}");
             for name in spares.iter().filter(|_| is_deleted) {
-                std::fs::remove_file(dir.0.join(name)).unwrap();
+                std::fs::remove_file(dir.path().join(name)).unwrap();
             }
             go.send(()).unwrap();
             let read = reading.await.unwrap();
@@ -466,7 +446,7 @@ fn apply_backlog_is_counted_from_any_index() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn segments_are_open_only_during_reads() {
     Runtime::run(async {
-        let dir = TempDir::new();
+        let dir = TempDir::new().unwrap();
         for index in 0..40 {
             let mut store = open_in(&dir, None).await.unwrap().store;
             append(&mut store, vec![entry(1, index)]).await;
@@ -477,7 +457,7 @@ fn segments_are_open_only_during_reads() {
         assert_eq!(read.len(), 40);
         let open =
             std::fs::read_dir("/proc/self/fd").unwrap().filter_map(|fd| std::fs::read_link(fd.ok()?.path()).ok());
-        let open: Vec<_> = open.filter(|path| path.starts_with(&dir.0)).collect();
+        let open: Vec<_> = open.filter(|path| path.starts_with(dir.path())).collect();
         assert!(segment_files(&dir).len() > 40 && open.len() < 4, "{open:?}");
     });
 }

@@ -17,15 +17,13 @@ struct Fixture {
 
 impl Fixture {
     async fn new() -> Self {
-        let dir = std::env::temp_dir().join(format!("quorate-handshake-{:016x}", rand::random::<u64>()));
-        let files = TlsFiles::new(dir.join("cert"), dir.join("key"));
+        let dir = tempfile::tempdir().expect("a directory");
+        let files = TlsFiles::new(dir.path().join("cert"), dir.path().join("key"));
         let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
-        std::fs::create_dir(&dir).expect("a directory");
         std::fs::write(&files.cert, made.cert.pem()).expect("a file");
         std::fs::write(&files.key, made.signing_key.serialize_pem()).expect("a file");
         let client = ClientTls::load(Some(&files.cert), None, &[]).expect("valid files");
         let files = ServerTls::load(&files, ClientCerts::None, &[]).expect("valid files");
-        std::fs::remove_dir_all(dir).expect("it exists");
         Self {
             handshakes: HandshakeLimiter::new(),
             per_ip: IpState::default(),

@@ -17,7 +17,8 @@ async fn receive(client: &mut UnixStream) {
 
 #[tokio::test]
 async fn clients_share_the_connection_limit_and_are_drained() {
-    let path = std::env::temp_dir().join(format!("quorate-http-{}.sock", std::process::id()));
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("socket");
     let server = serving(1).await;
     let listener = Listener::bind_unix(&path).await.expect("the path is free");
     let (stop, stopping) = oneshot::channel::<()>();

@@ -44,12 +44,12 @@ mod tests {
 
     #[test]
     fn limit_is_lowest_cgroup_limit_or_half_of_host_memory() {
-        let root = std::env::temp_dir().join(format!("quorate-cgroup-{}", std::process::id()));
+        let root = tempfile::tempdir().expect("a directory");
         let set = |file: &str, text: &str| {
-            let path = root.join(file);
+            let path = root.path().join(file);
             std::fs::create_dir_all(path.parent().expect("it is below the root")).expect("it can be made");
             std::fs::write(path, text).expect("it can be written");
-            detect_limit(&root)
+            detect_limit(root.path())
         };
         assert_eq!(set("proc/meminfo", "MemTotal:        8388608 kB\nMemFree: 1 kB\n"), Some(4 << 30));
         assert_eq!(set("proc/self/cgroup", "4:cpu,memory:/old\n0::/pods/a\n"), Some(4 << 30));
@@ -57,6 +57,5 @@ mod tests {
         assert_eq!(set("sys/fs/cgroup/memory/old/memory.limit_in_bytes", "9223372036854771712\n"), Some(4 << 30));
         assert_eq!(set("sys/fs/cgroup/pods/memory.max", "6442450944\n"), Some(6 << 30));
         assert_eq!(set("sys/fs/cgroup/memory/memory.limit_in_bytes", "1073741824\n"), Some(1 << 30));
-        std::fs::remove_dir_all(&root).expect("it can be removed");
     }
 }
