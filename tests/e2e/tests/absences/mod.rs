@@ -1,5 +1,6 @@
 //! Architecture tests: no dependencies in the wrong direction, no code that would make a simulator run depend on more
-//! than its seed, and one source layout. clippy checks much of this too, with types (see the `clippy.toml` files).
+//! than its seed, and one source layout. The rules cover what the `clippy.toml` files do not: keywords, whole modules,
+//! and single folders of a package.
 
 mod cycles;
 mod source;
@@ -26,21 +27,13 @@ struct Rule {
 }
 
 const EVERYWHERE: &[&str] = &["core", "io", "server", "sim", "tests", "fuzz"];
-const SIMULATED: &[&str] = &[
-    "core",
-    "io/src",
-    "sim/check/src",
-    "sim/engine/src",
-    "sim/model/src",
-    "sim/src",
-    "sim/store/src",
-    "server/store/src/handle",
-];
+const SIMULATED: &[&str] =
+    &["core", "io/src", "sim/check/src", "sim/engine/src", "sim/model/src", "sim/src", "sim/store/src", HANDLE];
 /// The binding to the real operating system, and the tests that run against it.
 const OS_BINDING: &[&str] = &["io/src/runtime", "io/src/tokio"];
+/// Simulated code in a package whose `clippy.toml` must allow the real world.
+const HANDLE: &str = "server/store/src/handle";
 
-/// Where the real clock may be read: the OS binding, and the sweep with its progress line, which is outside any run.
-const CLOCK: &[&str] = &["io/src/runtime", "io/src/tokio", "sim/src/sweep"];
 /// Where `static` is allowed: the OS binding, a run's clocks, timers and meter (each run has its own thread), and the
 /// allocator of the simulator's binaries.
 const STATICS: &[&str] = &[
@@ -59,7 +52,8 @@ const COLUMNS_MAX: usize = 120;
 const RULES: &[Rule] = &[
     Rule {
         needles: &["unsafe"],
-        within: EVERYWHERE,
+        // These packages do not inherit the lints of the workspace.
+        within: &["fuzz", "tests/docs"],
         except: &[],
         allowed_in_tests: false,
         why: "there is no unsafe code here",
@@ -81,8 +75,8 @@ const RULES: &[Rule] = &[
     },
     Rule {
         needles: &["std::time::Instant", "std::time::SystemTime", "SystemTime", "UNIX_EPOCH"],
-        within: SIMULATED,
-        except: CLOCK,
+        within: &[HANDLE],
+        except: &[],
         allowed_in_tests: true,
         why: "use the Runtime seam's Instant: this clock is not simulated",
     },
@@ -95,21 +89,22 @@ const RULES: &[Rule] = &[
     },
     Rule {
         needles: &["select!", "select_biased!"],
-        within: SIMULATED,
-        except: OS_BINDING,
+        within: &[HANDLE],
+        except: &[],
         allowed_in_tests: true,
         why: "use the Runtime seam's select2, select3, select4: they are biased, and the macros choose at random",
     },
     Rule {
         needles: &["rand::rng", "rand::random", "rand::thread_rng", "ThreadRng", "SysRng", "OsRng", "getrandom"],
-        within: SIMULATED,
-        except: OS_BINDING,
+        within: &["core/kv", HANDLE],
+        except: &[],
         allowed_in_tests: true,
         why: "draw from the Runtime seam's thread_rng, or take a seed: this randomness is not replayed",
     },
     Rule {
         needles: &["HashMap", "HashSet", "RandomState"],
-        within: SIMULATED,
+        // The OS binding and the unit tests of `io` are exempt from its `clippy.toml`.
+        within: &["io/src", HANDLE],
         except: &[],
         allowed_in_tests: false,
         why: "its order differs from process to process: use BTreeMap or BTreeSet",
@@ -122,7 +117,7 @@ const RULES: &[Rule] = &[
         why: "its value would outlive a run and change the next one",
     },
     Rule {
-        needles: &["async", "await", "Mutex", "RwLock", "Condvar", "std::sync::mpsc"],
+        needles: &["async", "await", "std::sync::mpsc"],
         within: &["core"],
         except: &[],
         allowed_in_tests: true,
