@@ -14,9 +14,11 @@
 use std::io;
 
 use bytes::BytesMut;
+use hmac::{Hmac, Mac};
 use quorate_core::wire::{FrameKind, HANDSHAKE_BYTES_MAX, HandshakeError, decode_frame};
-use ring::hmac;
-use ring::rand::{SecureRandom, SystemRandom};
+use rand::TryRng;
+use rand::rngs::SysRng;
+use sha2::Sha256;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::reject::{denied, reject};
@@ -34,34 +36,33 @@ const TOKEN_MISMATCH: &str = "the two nodes have different peer tokens: give all
 type ChallengeBytes = [u8; 32];
 
 pub(super) async fn dial(token: &PeerToken, socket: &mut PeerSocket) -> io::Result<()> {
-    let key = key(token);
     let own = nonce()?;
     send(socket, &own).await?;
     let other = receive_response(socket).await?;
-    send(socket, hmac::sign(&key, &[DIALLING, &own, &other].concat()).as_ref()).await?;
+    send(socket, &mac(token, DIALLING, &own, &other).finalize().into_bytes()).await?;
     let proof = receive_response(socket).await?;
-    hmac::verify(&key, &[ACCEPTING, &own, &other].concat(), &proof).map_err(|_| denied(TOKEN_MISMATCH))
+    mac(token, ACCEPTING, &own, &other).verify_slice(&proof).map_err(|_| denied(TOKEN_MISMATCH))
 }
 
 pub(super) async fn accept(token: &PeerToken, socket: &mut PeerSocket) -> io::Result<()> {
-    let key = key(token);
     let own = nonce()?;
     let other = receive(socket).await?;
     send(socket, &own).await?;
     let proof = receive(socket).await?;
-    if hmac::verify(&key, &[DIALLING, &other, &own].concat(), &proof).is_err() {
+    if mac(token, DIALLING, &other, &own).verify_slice(&proof).is_err() {
         return Err(reject(socket, TOKEN_MISMATCH).await);
     }
-    send(socket, hmac::sign(&key, &[ACCEPTING, &other, &own].concat()).as_ref()).await
+    send(socket, &mac(token, ACCEPTING, &other, &own).finalize().into_bytes()).await
 }
 
-fn key(token: &PeerToken) -> hmac::Key {
-    hmac::Key::new(hmac::HMAC_SHA256, token.secret())
+fn mac(token: &PeerToken, side: &[u8], dialling: &ChallengeBytes, accepting: &ChallengeBytes) -> Hmac<Sha256> {
+    let mac = Hmac::<Sha256>::new_from_slice(token.secret()).expect("HMAC takes a key of any length");
+    mac.chain_update(side).chain_update(dialling).chain_update(accepting)
 }
 
 fn nonce() -> io::Result<ChallengeBytes> {
     let mut nonce = ChallengeBytes::default();
-    SystemRandom::new().fill(&mut nonce).map_err(|_| io::Error::other("cannot get random bytes from the system"))?;
+    SysRng.try_fill_bytes(&mut nonce).map_err(|_| io::Error::other("cannot get random bytes from the system"))?;
     Ok(nonce)
 }
 
@@ -101,5 +102,18 @@ async fn read_rejection(socket: &mut PeerSocket) -> Option<String> {
             return Some(error.text.replace(char::is_control, " "));
         }
         socket.read_buf(&mut buf).await.ok().filter(|count| *count > 0)?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Peers of other releases verify it. The expected value is from Python's `hmac`.
+    #[test]
+    fn proof_is_the_documented_hmac() {
+        let token = PeerToken::new("0123456789abcdef").expect("it is long enough");
+        let proof = mac(&token, DIALLING, &[1; 32], &[2; 32]).finalize().into_bytes();
+        assert_eq!(format!("{proof:x}"), "abc2f3c6dc0b1636b01a2443355d68a3f3f8510f8cabfa095b8c87a252ddc7ea");
     }
 }

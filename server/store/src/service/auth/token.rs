@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use hmac::{Hmac, Mac};
 use quorate_core::ClusterId;
-use ring::hmac;
+use sha2::Sha256;
 
 /// The claims of a token: the user, and the time of the login.
 #[derive(Debug, PartialEq, Eq)]
@@ -22,7 +23,7 @@ pub(super) struct AuthToken {
 impl AuthToken {
     pub(super) fn signed(&self, secret: &[u8], cluster: ClusterId) -> String {
         let claim = format!("q1.{}.{}.{}", BASE64.encode(&self.name), self.revision, self.issued.as_millis());
-        format!("{claim}.{}", BASE64.encode(hmac::sign(&key(secret), &message(cluster, &claim))))
+        format!("{claim}.{}", BASE64.encode(mac(secret, cluster, &claim).finalize().into_bytes()))
     }
 
     /// Parses the claims, which are untrusted until [verified](Self::verify).
@@ -37,17 +38,14 @@ impl AuthToken {
     pub(super) fn verify(text: &str, secret: &[u8], cluster: ClusterId) -> bool {
         let Some((claim, signature)) = text.rsplit_once('.').filter(|_| !secret.is_empty()) else { return false };
         let Ok(signature) = BASE64.decode(signature) else { return false };
-        hmac::verify(&key(secret), &message(cluster, claim), &signature).is_ok()
+        mac(secret, cluster, claim).verify_slice(&signature).is_ok()
     }
 }
 
-fn key(secret: &[u8]) -> hmac::Key {
-    hmac::Key::new(hmac::HMAC_SHA256, secret)
-}
-
 /// Includes the cluster id: a restored backup is a new cluster, and lacks later revocations.
-fn message(cluster: ClusterId, claim: &str) -> Vec<u8> {
-    [&cluster.0.to_be_bytes(), claim.as_bytes()].concat()
+fn mac(secret: &[u8], cluster: ClusterId, claim: &str) -> Hmac<Sha256> {
+    let mac = Hmac::<Sha256>::new_from_slice(secret).expect("HMAC takes a key of any length");
+    mac.chain_update(cluster.0.to_be_bytes()).chain_update(claim)
 }
 
 #[cfg(test)]
@@ -58,6 +56,8 @@ mod tests {
     fn token_verifies_only_unmodified_and_in_its_own_cluster() {
         let token = AuthToken { name: "a.b".to_owned(), revision: 7, issued: Duration::from_secs(9) };
         let text = token.signed(b"secret", ClusterId(1));
+        // Nodes of other releases verify it. The signature is from Python's `hmac`.
+        assert_eq!(text, "q1.YS5i.7.9000.4yILrpQThburXTdWHsfqJO510dsC_C-tXIdQWtfnBCY");
         assert_eq!(AuthToken::parse(&text), Some(token));
         assert!(AuthToken::verify(&text, b"secret", ClusterId(1)));
         assert!(
