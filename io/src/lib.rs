@@ -80,6 +80,10 @@
 //! supported.
 //!
 //! The same code, with your state machine, runs in the simulator `quorate-sim` under thousands of seeded faults.
+//!
+//! # Cargo features
+//!
+//! `tls`, a default feature, enables [`NodeConfig::peer_tls`]. Without it, a node with that setting does not start.
 
 // There are three seams: tasks, time and randomness (`runtime`), files (`quorate_core::disk::Disk`) and byte streams
 // between peers (`platform::net::Net`). The `runtime` and `tokio` modules bind them for production; the simulator has
@@ -172,6 +176,7 @@ pub mod inside {
     pub mod store {
         pub use crate::store::*;
     }
+    #[cfg(feature = "tls")]
     pub mod tls {
         pub use crate::tokio::tls::*;
     }

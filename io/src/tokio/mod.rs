@@ -9,11 +9,12 @@ mod consensus_thread;
 mod disk;
 mod net;
 mod protect;
+mod secret_file;
 #[cfg(test)]
 pub(crate) mod small_disk;
 mod stream;
+#[cfg(feature = "tls")]
 pub mod tls;
-mod token_file;
 mod worker;
 
 use std::io;

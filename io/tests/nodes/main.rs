@@ -27,6 +27,7 @@ mod ports;
 mod ready;
 mod rebuild;
 mod requests;
+#[cfg(feature = "tls")]
 mod security;
 mod slow_commands;
 mod slow_follower;

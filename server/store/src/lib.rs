@@ -40,16 +40,30 @@
 //! the process.
 //!
 //! Code that waits only through the [`Store`] also runs in the deterministic simulator: see `quorate-store-sim`.
+//!
+//! # Cargo features
+//!
+//! Both are enabled by default. A node whose settings need a missing feature does not start.
+//!
+//! | feature | enables |
+//! |---|---|
+//! | `api` | the HTTP server with the REST API, etcd's API and the web UI: [`Builder::serve`]. It includes `tls` |
+//! | `tls` | [`NodeConfig::peer_tls`] |
 
+#[cfg(feature = "api")]
 pub mod api;
 mod builder;
+#[cfg(feature = "api")]
 mod compat;
 mod handle;
+#[cfg(feature = "api")]
 mod http;
 mod lifecycle;
 mod migration;
+#[cfg_attr(not(feature = "api"), allow(dead_code, reason = "the APIs feed and read most of it"))]
 mod observability;
 #[allow(missing_docs, reason = "its only public items are for Quorate's other crates")]
+#[cfg_attr(not(feature = "api"), allow(dead_code, unused_imports, reason = "only the APIs use all operations"))]
 mod service;
 mod sync;
 mod util;
@@ -69,9 +83,12 @@ pub use self::handle::{
 /// For Quorate's other crates. It may change in any release.
 #[doc(hidden)]
 pub mod inside {
+    #[cfg(feature = "api")]
     pub use crate::api::etcd::messages as etcd_messages;
     pub use crate::handle::{Instance, attach};
-    pub use crate::lifecycle::{BindError, Bound, Endpoint, ListenerConfig, ListenerKind, ListenerTls, Settings};
+    #[cfg(feature = "api")]
+    pub use crate::lifecycle::listeners::{Endpoint, ListenerConfig, ListenerKind, ListenerTls};
+    pub use crate::lifecycle::{BindError, Bound, Settings};
     pub use crate::migration::Migration;
     pub use crate::observability::log_level::{LogLevelControl, register_log_level};
     pub use crate::service::memory::{LIMIT_MIB_MIN, default_limit as default_memory_limit, scale_to_memory};
@@ -80,6 +97,7 @@ pub mod inside {
     pub use crate::util::version::ETCD_VERSION;
 
     /// What the REST API sends, which the command line reads.
+    #[cfg(feature = "api")]
     pub mod responses {
         pub use crate::api::rest::auth::LoginResponse;
         pub use crate::api::rest::auth::roles::{PermissionInfo, PermissionKeys, RoleInfo, RolesResponse};

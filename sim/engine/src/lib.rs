@@ -100,7 +100,7 @@
 //!
 //! A plan prints as text that can be edited and parsed ([`plan::RunPlan::to_text`], [`plan::RunPlan::parse`]). It holds
 //! everything that is drawn before the run; randomness during the run comes from the same seed. Property tests draw
-//! plans with [`strategy::any_plan`]. [`timeline`] renders a run as an HTML page.
+//! plans with `strategy::any_plan`, from the default feature `proptest`. [`timeline`] renders a run as an HTML page.
 //!
 //! The oracles are in [`quorate_check`], one per property, each with its source. They check Raft's safety properties on
 //! the monitor's observations ([`quorate_check::raft`]), and the client history, either in log order
@@ -194,7 +194,7 @@ pub mod run;
 pub mod scenario;
 #[cfg(madsim)]
 pub mod shrink;
-#[cfg(madsim)]
+#[cfg(all(madsim, feature = "proptest"))]
 pub mod strategy;
 #[cfg(madsim)]
 pub mod subject;

@@ -11,6 +11,7 @@
 //! Every rejection is sent as a `Refused` frame, which all releases understand, and which says what to change.
 
 mod challenge;
+#[cfg_attr(not(feature = "tls"), path = "without_tls.rs")]
 mod mtls;
 mod reject;
 
@@ -18,9 +19,9 @@ use std::io;
 
 use tokio::io::AsyncReadExt;
 
+use self::mtls::PeerTls;
 use self::reject::reject;
 use super::stream::{PeerRead, PeerSocket, PeerWrite};
-use super::tls::{PeerTls, TlsError, host_of};
 use crate::platform::security::{PeerMode, PeerToken, TlsFiles};
 
 /// A node's security requirements for peer connections. The default has none.
@@ -33,22 +34,13 @@ pub(crate) struct Protection {
 
 impl Protection {
     /// Reads and checks the files.
-    pub(crate) fn new(files: Option<&TlsFiles>, token: Option<PeerToken>, mode: PeerMode) -> Result<Self, TlsError> {
-        Ok(Self { tls: files.map(PeerTls::load).transpose()?, token, mode })
+    pub(crate) fn new(files: Option<&TlsFiles>, token: Option<PeerToken>, mode: PeerMode) -> Result<Self, String> {
+        Ok(Self { tls: files.map(mtls::load).transpose()?, token, mode })
     }
 
     /// Checks that the certificate is valid for at least one of the advertised addresses.
     pub(crate) fn check_addresses(&self, addrs: &[String]) -> Result<(), String> {
-        let Some(own) = self.tls.as_ref().and_then(PeerTls::certificate) else { return Ok(()) };
-        if addrs.iter().any(|addr| own.is_valid_for(host_of(addr))) {
-            return Ok(());
-        }
-        Err(format!(
-            "the certificate is valid for {}, but peers dial this node at {}: issue one with that host, or advertise a \
-             host that it has",
-            own.listed_names(),
-            addrs.join(", ")
-        ))
+        self.tls.as_ref().map_or(Ok(()), |tls| mtls::check_addresses(tls, addrs))
     }
 
     /// Whether there is a certificate or a token.

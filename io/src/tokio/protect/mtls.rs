@@ -5,8 +5,28 @@ use std::io;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::reject::{denied, linger, reject};
-use crate::tokio::stream::{PeerRead, PeerSocket, PeerWrite, tls_halves};
-use crate::tokio::tls::{Certificate, PeerTls, server_name};
+use crate::platform::security::TlsFiles;
+use crate::tokio::stream::tls::tls_halves;
+use crate::tokio::stream::{PeerRead, PeerSocket, PeerWrite};
+pub(super) use crate::tokio::tls::PeerTls;
+use crate::tokio::tls::{Certificate, host_of, server_name};
+
+pub(super) fn load(files: &TlsFiles) -> Result<PeerTls, String> {
+    PeerTls::load(files).map_err(|error| error.to_string())
+}
+
+pub(super) fn check_addresses(tls: &PeerTls, addrs: &[String]) -> Result<(), String> {
+    let Some(own) = tls.certificate() else { return Ok(()) };
+    if addrs.iter().any(|addr| own.is_valid_for(host_of(addr))) {
+        return Ok(());
+    }
+    Err(format!(
+        "the certificate is valid for {}, but peers dial this node at {}: issue one with that host, or advertise a \
+         host that it has",
+        own.listed_names(),
+        addrs.join(", ")
+    ))
+}
 
 /// The remote certificate must be valid for the host in `name`, whichever address that resolved to.
 pub(super) async fn dial(tls: &PeerTls, name: &str, socket: PeerSocket) -> io::Result<(PeerRead, PeerWrite)> {

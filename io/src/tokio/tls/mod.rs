@@ -28,4 +28,3 @@ pub use server::{ClientCerts, ServerTls};
 
 pub(super) use certificate::host_of;
 pub(super) use peer::PeerTls;
-pub(super) use pem::{BYTE_ORDER_MARK, read_file};

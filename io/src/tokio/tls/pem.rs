@@ -1,31 +1,17 @@
 //! Reads PEM files. No error includes a file's content, which may be a key.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::error::TlsError;
+use crate::tokio::secret_file::{self, BYTE_ORDER_MARK};
 
-/// Many times the size of the public CA bundle.
-const FILE_BYTES_MAX: u64 = 4 << 20;
-/// Some editors begin a UTF-8 file with this.
-pub(crate) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 const HAS_BYTE_ORDER_MARK: &str = "begins with a byte order mark, which PEM does not allow: save it without one";
 
-/// Reads a whole file, up to the size limit.
-pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, TlsError> {
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
-    match read {
-        Err(error) => Err(TlsError::of(path, format_args!("cannot be read: {error}"))),
-        Ok(count) if count as u64 > FILE_BYTES_MAX => {
-            Err(TlsError::of(path, "is larger than 4 MiB: is it the right file?"))
-        }
-        Ok(_) => Ok(bytes),
-    }
+pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, TlsError> {
+    secret_file::read(path).map_err(TlsError)
 }
 
 /// Parses all certificates; there is at least one.

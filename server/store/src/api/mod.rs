@@ -69,15 +69,13 @@ pub fn app_with_seal(
     if let Some(seal) = seal {
         store.set_etcd_seal(seal);
     }
+    store.register_queries();
     let router = with_metrics(router(store.clone(), limits).0, &MetricsExporter::new(store.clone(), None));
     (router, Box::pin(store.run_leader_tasks()))
 }
 
 /// Both APIs over a store that other routers may share. Also returns the gRPC methods among them.
 pub(crate) fn router(store: Service, limits: Limits) -> (Router, etcd::GrpcMethods) {
-    store.register_diagnostics();
-    store.register_health();
-    store.register_cutover();
     let (etcd, methods) = etcd::routes(store.clone());
     // Merging inserts each route again, and REST has far fewer.
     (etcd.method_not_allowed_fallback(rest::method_not_allowed).merge(rest::routes(store, limits)), methods)

@@ -5,12 +5,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::SystemTime;
 
-use quorate::inside::tls::{self, Certificate, TlsStatus};
 use quorate::inside::tokio::RealDisk;
-use quorate::{NodeConfig, PeerMode, Storage, TlsFiles};
+use quorate::{NodeConfig, PeerMode, Storage};
 use quorate_kv::etcd::Scratch;
 
-use crate::http::AcceptorTls;
 use crate::service::{CertValidity, HostInfo, VolumeSpace};
 
 /// The unit of `st_blocks`, whatever the file system's block size.
@@ -18,17 +16,20 @@ const BLOCK_BYTES: u64 = 512;
 /// The log and the store have one directory each. Deeper files are not the node's.
 const DEPTH_MAX: u32 = 2;
 
+/// Reads the current certificates of the client listeners or of the peer port.
+pub(super) type CertSource = Box<dyn Fn() -> Vec<CertValidity> + Send + Sync>;
+
 /// The host that this node runs on.
 pub(super) struct LocalHost {
     storage: Storage,
-    peer_tls: Option<TlsFiles>,
-    peer_mode: PeerMode,
-    tls: Option<AcceptorTls>,
+    has_peer_tls: bool,
+    certificates: Vec<CertSource>,
 }
 
 impl LocalHost {
-    pub(super) fn new(config: &NodeConfig, tls: Option<AcceptorTls>) -> Self {
-        Self { storage: config.storage.clone(), peer_tls: config.peer_tls.clone(), peer_mode: config.peer_mode, tls }
+    pub(super) fn new(config: &NodeConfig, certificates: Vec<CertSource>) -> Self {
+        let has_peer_tls = config.peer_tls.is_some() && config.peer_mode != PeerMode::Accept;
+        Self { storage: config.storage.clone(), has_peer_tls, certificates }
     }
 }
 
@@ -54,36 +55,12 @@ impl HostInfo for LocalHost {
     }
 
     fn certificates(&self) -> Vec<CertValidity> {
-        let clients = self.tls.as_ref().map(|tls| ("client", tls.files.loaded()));
-        let peers = self.peer_tls.as_ref().map(|files| {
-            let read = |path| Certificate::read(path).unwrap_or_default();
-            let certificate = read(&files.cert).into_iter().next();
-            let trusted = files.trusted_ca.as_deref().map(read).unwrap_or_default();
-            let problem = tls::check(files).err().map(|error| error.to_string());
-            ("peer", TlsStatus { certificate, trusted, problem })
-        });
-        clients.into_iter().chain(peers).flat_map(|(kind, loaded)| validities(kind, loaded)).collect()
+        self.certificates.iter().flat_map(|source| source()).collect()
     }
 
     fn has_peer_tls(&self) -> bool {
-        self.peer_tls.is_some() && self.peer_mode != PeerMode::Accept
+        self.has_peer_tls
     }
-}
-
-/// The validity of the node's certificate and of one CA: its issuer, or else the CA that expires last.
-fn validities(kind: &str, status: TlsStatus) -> impl Iterator<Item = CertValidity> + use<> {
-    let TlsStatus { certificate, trusted, problem } = status;
-    let issuer = certificate.as_ref().map(|own| &own.issuer);
-    let ca = trusted.iter().max_by_key(|ca| (Some(&ca.subject) == issuer, ca.not_after));
-    let validity = |kind: String, certificate: &Certificate, problem| CertValidity {
-        kind,
-        subject: certificate.subject.clone(),
-        from_s: u64::try_from(certificate.not_before).unwrap_or(0),
-        until_s: u64::try_from(certificate.not_after).unwrap_or(0),
-        problem,
-    };
-    let own = certificate.as_ref().map(|own| validity(kind.to_owned(), own, problem));
-    own.into_iter().chain(ca.map(|ca| validity(format!("{kind}-ca"), ca, None)))
 }
 
 /// Files may disappear during the scan, so an unreadable one counts as empty.

@@ -4,96 +4,71 @@
 //! the node must fetch its state from peers; probes then find it live but not ready.
 
 mod catch_up;
+#[cfg(feature = "tls")]
+mod certificates;
 mod etcd_files;
 mod foreign_data;
+#[cfg_attr(not(feature = "api"), path = "without_api.rs")]
+mod frontend;
 mod host;
-mod listener_kind;
-mod servers;
+#[cfg(feature = "api")]
+pub(crate) mod listeners;
 mod settings;
-mod startup_router;
-mod tls;
 
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use axum::Router;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use quorate::inside::tokio::RealDisk;
 use quorate::inside::{DynDisk, lock};
-use quorate::{Node, NodeConfig, StartError, StopError};
-use quorate_kv::Limits;
+use quorate::{Node, StartError, StopError};
+use tokio::task::JoinSet;
 
 use self::etcd_files::EtcdLocks;
+pub(crate) use self::frontend::AppRoutes;
+use self::frontend::Frontend;
 use self::host::LocalHost;
-pub use self::listener_kind::ListenerKind;
-use self::servers::{Servers, bind_all};
-pub use self::settings::{BindError, Endpoint, ListenerConfig, ListenerTls, Settings};
-use crate::api::{dialect, router, with_metrics};
+pub use self::settings::{BindError, Settings};
 use crate::handle::{Instance, Store};
-use crate::http::{AcceptorTls, AuthRequired, HostPolicy, HttpServer, Routes};
-use crate::observability::metrics::{CountingKv, MetricsExporter, RouteSet};
-use crate::observability::request_log::RequestLog;
-use crate::service::memory::{MemoryShares, scale_to_memory};
+use crate::observability::metrics::{CountingKv, MetricsExporter};
+use crate::service::memory::scale_to_memory;
 use crate::service::{EtcdSeal, Service};
-use crate::util::address::Address;
-use crate::util::url::{Url, with_scheme};
 
 /// The limit of a graceful shutdown. A supervisor may kill the process after 30 seconds.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(19);
 
-/// The routes of the program that embeds the store.
-pub(crate) type AppRoutes = Router<Store>;
-
 /// A node whose listeners are bound, and which has not started yet.
 pub struct Bound {
     settings: Settings,
-    routes: Option<AppRoutes>,
     /// `None` once the node has started.
-    servers: Option<Servers>,
-    tls: Option<AcceptorTls>,
-    authentication: AuthRequired,
-    request_log: Arc<RequestLog>,
+    frontend: Option<Frontend>,
     etcd_locks: Option<EtcdLocks>,
     seal: Option<EtcdSeal>,
 }
 
 /// Checks the data directory, converts that of etcd if the settings say so, and binds the listeners.
 pub(crate) async fn bind(mut settings: Settings, routes: Option<AppRoutes>) -> Result<Bound, BindError> {
-    let memory_bytes = settings.options.budgets.memory_bytes;
-    scale_to_memory(&mut settings.node, memory_bytes);
+    // Another crate may have enabled TLS in `quorate`, but then no health report would warn of expiring certificates.
+    if settings.node.peer_tls.is_some() && !cfg!(feature = "tls") {
+        return Err(StartError::Config(missing_feature("NodeConfig::peer_tls", "tls")).into());
+    }
+    scale_to_memory(&mut settings.node, settings.options.budgets.memory_bytes);
     foreign_data::check(&settings.node.storage)?;
-    let tls = tls::load(&settings)?;
+    let mut frontend = Frontend::new(&settings, routes)?;
     let etcd_locks = etcd_files::lock(&settings).await?;
     let seal = match etcd_locks {
         Some(_) => settings.migration.prepare(&DynDisk::new(RealDisk), &mut settings.node).await?,
         None => None,
     };
-    let sockets = bind_all(&settings.listeners, tls.as_ref()).await?;
-    let request_log = RequestLog::new(&settings.node.name, settings.slow_threshold);
-    let authentication = AuthRequired::default();
-    let hosts = HostPolicy::new(settings.own_hosts.clone(), settings.allowed_hosts.clone(), authentication.clone());
-    let http = || HttpServer::new(hosts, request_log.clone(), MemoryShares::of(memory_bytes));
-    let servers = Servers::start(http, sockets, settings.migration.is_enabled && seal.is_some());
-    settings.node.api_addrs = match settings.advertise.take() {
-        Some(advertise) => advertise(&Vec::from_iter(servers.api_urls().into_iter().map(|url| url.address))),
-        None => advertised(&settings.node, servers.api_urls()),
-    };
-    Ok(Bound { settings, routes, servers: Some(servers), tls, authentication, request_log, etcd_locks, seal })
+    let is_migrating = settings.migration.is_enabled && seal.is_some();
+    frontend.bind(&mut settings, is_migrating).await?;
+    Ok(Bound { settings, frontend: Some(frontend), etcd_locks, seal })
 }
 
-/// The node's own `api_addrs`, or else the bound addresses. A wildcard gets the host that peers dial.
-fn advertised(node: &NodeConfig, bound: Vec<Url>) -> Vec<String> {
-    if !node.api_addrs.is_empty() {
-        return node.api_addrs.clone();
-    }
-    let listed = node.initial_cluster.members.get(&node.name).into_iter().flatten();
-    let peer = node.peer_addrs.iter().chain(listed).chain(&node.peer_listen).find_map(|at| at.parse::<Address>().ok());
-    let dialable = |url: Url| match &peer {
-        Some(peer) if url.address.is_wildcard() => Url { address: url.address.at_host_of(peer), ..url },
-        _ => Url { address: url.address.dialled(), ..url },
-    };
-    bound.into_iter().map(|url| dialable(url).to_string()).collect()
+/// The error message for a setting that this build does not support.
+pub(crate) fn missing_feature(setting: &str, feature: &str) -> String {
+    format!("{setting} needs the feature `{feature}` of the crate quorate-store; enable it in Cargo.toml")
 }
 
 impl Bound {
@@ -109,76 +84,59 @@ impl Bound {
             if self.settings.has_etcd_marker {
                 etcd_files::write_marker(&self.settings.node.storage).await;
             }
-            let service = self.service(node.clone());
-            Ok((self.open(service, machine), node))
+            let frontend = self.frontend.take().expect("a node starts once");
+            let service = self.service(node.clone(), &frontend);
+            Ok((self.open(service, machine, frontend), node))
         })
     }
 
     /// Stops the listeners of a node that has not started, and waits until their clients are drained.
     pub async fn close(self) {
-        let Some(mut servers) = self.servers else { return };
-        servers.stop();
-        servers.stopped().await;
+        let Some(mut frontend) = self.frontend else { return };
+        frontend.stop();
+        frontend.stopped().await;
     }
 
-    fn service(&mut self, node: Node) -> Service {
+    fn service(&mut self, node: Node, frontend: &Frontend) -> Service {
         let service = Service::with_options(node, self.settings.options);
-        service.set_observer(self.request_log.clone());
+        service.set_observer(frontend.observer());
         if let Some(seal) = self.seal.take() {
             service.set_etcd_seal(seal);
         }
-        service.set_host(LocalHost::new(&self.settings.node, self.tls.take()));
+        let sources = frontend.certificates().into_iter();
+        #[cfg(feature = "tls")]
+        let sources = sources.chain(self.settings.node.peer_tls.clone().map(certificates::of_peers));
+        service.set_host(LocalHost::new(&self.settings.node, sources.collect()));
         if let Some(auditor) = self.settings.auditor.take() {
             service.set_auditor(auditor);
         }
-        let source = service.clone();
-        self.authentication.set_source(move || source.requires_authentication());
         service
     }
 
-    /// Starts the background tasks, and switches the listeners from the startup router to the API.
-    fn open(&mut self, service: Service, machine: Arc<CountingKv>) -> Store {
-        let mut servers = self.servers.take().expect("a node starts once");
-        if let Some(root) = self.settings.root_password.take() {
-            servers.run(service.bootstrap_root(root));
-        }
-        servers.run(service.clone().run_leader_tasks());
-        servers.run(service.clone().sample_revisions());
-        servers.run(catch_up::log_progress(service.node().clone()));
-        let waiting = service.clone();
-        servers.accept_after(async move { waiting.wait_until_ready().await });
+    /// Starts what every member does, whether or not it serves clients, and then opens the listeners.
+    fn open(&mut self, service: Service, machine: Arc<CountingKv>, frontend: Frontend) -> Store {
         let metrics = MetricsExporter::new(service.clone(), Some(machine));
-        let limits = Limits::default();
-        servers.run(metrics.clone().sample_periodically());
-        let (api, methods) = router(service.clone(), limits);
+        let mut tasks = JoinSet::new();
+        if let Some(root) = self.settings.root_password.take() {
+            tasks.spawn(service.bootstrap_root(root).boxed());
+        }
+        tasks.spawn(service.clone().run_leader_tasks().boxed());
+        tasks.spawn(service.clone().sample_revisions().boxed());
+        tasks.spawn(catch_up::log_progress(service.node().clone()).boxed());
+        tasks.spawn(metrics.clone().sample_periodically().boxed());
+        service.register_queries();
         let running = Arc::new(Running {
             service: service.clone(),
-            api_urls: servers.api_urls().iter().map(|url| with_scheme(&url.to_string())).collect(),
+            api_urls: frontend.api_urls(),
             metrics: metrics.clone(),
             resources: Mutex::default(),
             shutdown: OnceLock::new(),
         });
         let store = Store::new(&service, running.clone());
-        let api = with_metrics(api, &metrics);
-        let with_app = match self.routes.take() {
-            Some(routes) => routes.with_state(store.clone()).fallback_service(api.clone()),
-            None => api.clone(),
-        };
-        let has_gateway = self.settings.has_gateway;
-        // A request may call `stop` as soon as a listener is open.
+        // A request may call `stop` as soon as a listener is open, so the lock is held until all are.
         let mut resources = lock(&running.resources);
-        resources.insert((servers, self.etcd_locks.take())).0.open(|kind| match kind {
-            ListenerKind::Dialect(name) => {
-                dialect::router(name, service.clone(), limits).layer(metrics.layer(RouteSet::Dialect)).into()
-            }
-            ListenerKind::Api => {
-                let router = kind.restrict(with_app.clone(), has_gateway);
-                let counter = metrics.layer(RouteSet::Native);
-                Routes::with_grpc(router, methods.clone(), counter)
-            }
-            ListenerKind::Http => kind.restrict(with_app.clone(), has_gateway).into(),
-            ListenerKind::Metrics => kind.restrict(api.clone(), has_gateway).into(),
-        });
+        let resources = resources.insert(Resources { frontend, tasks, _etcd_locks: self.etcd_locks.take() });
+        resources.frontend.open(&store, &metrics);
         store
     }
 }
@@ -189,8 +147,16 @@ struct Running {
     api_urls: Vec<String>,
     metrics: MetricsExporter,
     /// The shutdown takes them.
-    resources: Mutex<Option<(Servers, Option<EtcdLocks>)>>,
+    resources: Mutex<Option<Resources>>,
     shutdown: OnceLock<Shared<BoxFuture<'static, Result<(), StopError>>>>,
+}
+
+/// What a running node holds until it has stopped.
+struct Resources {
+    frontend: Frontend,
+    /// They are boxed, because tokio compiles its task code again for each type of future.
+    tasks: JoinSet<()>,
+    _etcd_locks: Option<EtcdLocks>,
 }
 
 impl Instance for Running {
@@ -208,8 +174,8 @@ impl Instance for Running {
 
     fn stop(&self) -> BoxFuture<'_, Result<(), StopError>> {
         let begin = || {
-            let (servers, etcd_locks) = lock(&self.resources).take().expect("a node stops once");
-            let task = tokio::spawn(shut_down(self.service.clone(), servers, etcd_locks));
+            let resources = lock(&self.resources).take().expect("a node stops once");
+            let task = tokio::spawn(shut_down(self.service.clone(), resources));
             task.map(|ended| ended.unwrap_or(Err(StopError::Stopped))).boxed().shared()
         };
         self.shutdown.get_or_init(begin).clone().boxed()
@@ -223,13 +189,15 @@ impl Drop for Running {
     }
 }
 
-async fn shut_down(service: Service, mut servers: Servers, _etcd_locks: Option<EtcdLocks>) -> Result<(), StopError> {
-    servers.stop();
+async fn shut_down(service: Service, mut resources: Resources) -> Result<(), StopError> {
+    resources.frontend.stop();
+    resources.tasks.abort_all();
     let stopped = tokio::time::timeout(SHUTDOWN_TIMEOUT, async {
         // Resign first: a slow client must not prolong a leader that accepts no requests. While the clients drain, this
         // node keeps running and forwards writes to the next leader.
         service.node().resign().await;
-        servers.stopped().await;
+        resources.frontend.stopped().await;
+        resources.tasks.shutdown().await;
         service.node().stop().await
     });
     let stopped = stopped.await;

@@ -3,14 +3,13 @@
 use std::io;
 use std::time::Duration;
 
-use quorate::inside::tls::{ClientCerts, TlsPolicy};
-use quorate::{NodeConfig, StartError, TlsFiles};
+use quorate::{NodeConfig, StartError};
 
-use super::listener_kind::ListenerKind;
+#[cfg(feature = "api")]
+use super::listeners::{ListenerConfig, ListenerTls};
 use crate::migration::Migration;
 use crate::service::{Auditor, RootPassword, StoreOptions};
 use crate::util::address::Address;
-use crate::util::socket_url::SocketUrl;
 
 /// The client addresses that a node advertises, given the bound addresses of its API.
 pub type Advertise = Box<dyn FnOnce(&[Address]) -> Vec<String> + Send + Sync>;
@@ -22,8 +21,10 @@ pub struct Settings {
     /// The service, and the memory limit.
     pub options: StoreOptions,
     /// The client listeners.
+    #[cfg(feature = "api")]
     pub listeners: Vec<ListenerConfig>,
     /// TLS for the listeners that have it.
+    #[cfg(feature = "api")]
     pub tls: Option<ListenerTls>,
     /// `None` advertises the node's `api_addrs`, or else the bound addresses.
     pub advertise: Option<Advertise>,
@@ -45,45 +46,6 @@ pub struct Settings {
     pub slow_threshold: Duration,
 }
 
-/// A client listener.
-#[derive(Clone, Debug)]
-pub struct ListenerConfig {
-    /// Where it listens.
-    pub endpoint: Endpoint,
-    /// What it serves.
-    pub kind: ListenerKind,
-    /// Whether it uses TLS, if the node has a certificate.
-    pub has_tls: bool,
-    /// The flag or method that sets the address, for messages.
-    pub setting: &'static str,
-}
-
-/// The address of a listener.
-#[derive(Clone, Debug)]
-pub enum Endpoint {
-    /// Port 0 is any free port.
-    Tcp(Address),
-    /// A Unix socket.
-    Unix(SocketUrl),
-}
-
-/// The TLS settings of the client listeners.
-#[derive(Clone, Debug)]
-pub struct ListenerTls {
-    /// The certificate, its key, and the CAs of clients.
-    pub files: TlsFiles,
-    /// Whether the node generates the files if they are missing.
-    pub is_self_signed: bool,
-    /// Whether clients need certificates.
-    pub certificates: ClientCerts,
-    /// Whether the common name of a client certificate is the user.
-    pub cn_is_user: bool,
-    /// If not empty, a client certificate must be valid for one of these hosts.
-    pub allowed_hosts: Vec<String>,
-    /// The versions and cipher suites.
-    pub policy: TlsPolicy,
-}
-
 /// Why the listeners were not bound.
 #[derive(Debug)]
 pub enum BindError {
@@ -93,7 +55,7 @@ pub enum BindError {
         address: Address,
         /// The operating system's error.
         error: io::Error,
-        /// See [`ListenerConfig::setting`].
+        /// The flag or method that sets the address.
         setting: &'static str,
     },
     /// Any other cause.

@@ -5,4 +5,5 @@
 
 pub(crate) mod log_level;
 pub(crate) mod metrics;
+#[cfg(feature = "api")]
 pub(crate) mod request_log;

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use axum::response::Response;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
 use quorate::{Bytes, Reason};
@@ -51,7 +50,7 @@ impl Service {
 pub(crate) struct EncodedResponse {
     pub(crate) bytes: Bytes,
     /// `None` if no memory is reserved for the response.
-    pressure: Option<PoolPressure>,
+    pub(super) pressure: Option<PoolPressure>,
 }
 
 impl EncodedResponse {
@@ -81,15 +80,6 @@ impl EncodedResponse {
         }
         let encoded = Runtime::spawn_blocking(encode).await;
         encoded.map_err(|error| Error::Internal(format!("the response could not be encoded: {error}")))
-    }
-
-    /// Builds the HTTP response from the encoded bytes.
-    pub(crate) fn respond(self, respond: impl FnOnce(Bytes) -> Response) -> Response {
-        let mut response = respond(self.bytes);
-        if let Some(pressure) = self.pressure {
-            response.extensions_mut().insert(pressure);
-        }
-        response
     }
 }
 

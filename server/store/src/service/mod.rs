@@ -14,6 +14,8 @@ mod error;
 mod flags;
 mod health;
 mod host;
+#[cfg(feature = "api")]
+mod http;
 mod idempotency;
 mod init;
 mod kv;
@@ -152,6 +154,13 @@ impl Service {
             warned_compaction: AtomicU64::default(),
         };
         Self { shared: Arc::new(shared), context: CallerContext::default() }
+    }
+
+    /// Lets this node respond to the queries of other members, which it must do even if it serves no clients.
+    pub(crate) fn register_queries(&self) {
+        self.register_diagnostics();
+        self.register_health();
+        self.register_cutover();
     }
 
     pub(crate) fn options(&self) -> &StoreOptions {

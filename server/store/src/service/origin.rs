@@ -3,20 +3,12 @@
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
-use axum::http::Request;
-
 /// An extension that the HTTP server adds for the router. It is absent if the router is called in another way.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClientOrigin {
     pub(crate) address: Option<IpAddr>,
     /// The common name of the client's certificate, if the listener has verified one.
     pub(crate) certificate_name: Option<Arc<str>>,
-}
-
-impl ClientOrigin {
-    pub(crate) fn of<B>(request: &Request<B>) -> Self {
-        request.extensions().get().cloned().unwrap_or_default()
-    }
 }
 
 /// An extension of requests to a listener that serves only metrics and probes. They need no authentication.

@@ -218,6 +218,7 @@ pub mod rewind {
     }
 }
 
+#[cfg(feature = "proptest")]
 pub mod strategy {
     use proptest::strategy::{NewTree, Strategy, ValueTree};
     use proptest::test_runner::TestRunner;

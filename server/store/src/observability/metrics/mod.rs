@@ -18,6 +18,7 @@ mod process;
 mod requests;
 mod sampler;
 mod store;
+#[cfg(feature = "api")]
 #[cfg(test)]
 mod tests;
 
@@ -32,6 +33,7 @@ use prometheus_client::registry::Registry;
 use quorate::inside::Runtime;
 
 pub(crate) use self::machine::CountingKv;
+#[cfg(feature = "api")]
 pub(crate) use self::requests::{CountLayer, RouteSet};
 
 use self::key_count::KeyCounter;
@@ -71,6 +73,7 @@ impl MetricsExporter {
     }
 
     /// Counts the requests of a router.
+    #[cfg(feature = "api")]
     pub(crate) fn layer(&self, paths: RouteSet) -> CountLayer {
         CountLayer::new(self.sources.requests.clone(), paths)
     }

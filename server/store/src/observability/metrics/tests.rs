@@ -36,6 +36,7 @@ impl Server {
         node.ready().await.expect("it leads");
         let store = Service::new(node);
         let metrics = MetricsExporter::new(store.clone(), Some(machine));
+        store.register_queries();
         Self { app: with_metrics(router(store.clone(), Limits::default()).0, &metrics), store, metrics }
     }
 

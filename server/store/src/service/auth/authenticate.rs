@@ -3,9 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::{HeaderMap, header};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use quorate::{Consistency, View};
 use quorate_kv::auth::{AuthStatus, Caller, PermissionError, Proof, User};
 
@@ -23,23 +20,6 @@ pub(crate) enum Credentials {
 struct VerifiedUser {
     user: User,
     now: Duration,
-}
-
-impl Credentials {
-    /// etcd's clients send a token as `token`, or as `authorization` without a scheme.
-    pub(crate) fn of(headers: &HeaderMap) -> Option<Self> {
-        let value = headers
-            .get(header::AUTHORIZATION)
-            .or_else(|| headers.get(const { header::HeaderName::from_static("token") }))?;
-        let text = String::from_utf8_lossy(value.as_bytes());
-        let (scheme, rest) = text.split_once(' ').map_or(("", text.trim()), |(scheme, rest)| (scheme, rest.trim()));
-        let basic = scheme.eq_ignore_ascii_case("basic").then(|| String::from_utf8(STANDARD.decode(rest).ok()?).ok());
-        Some(match basic.flatten().as_ref().and_then(|pair| pair.split_once(':')) {
-            Some((name, password)) => Self::Password { name: name.to_owned(), password: password.to_owned() },
-            None if rest.is_empty() => return None,
-            None => Self::Token(rest.to_owned()),
-        })
-    }
 }
 
 impl Service {

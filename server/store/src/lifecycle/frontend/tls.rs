@@ -7,8 +7,8 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use quorate::inside::tls::{Certificate, ServerTls};
 use quorate::{StartError, TlsFiles};
 
-use super::settings::Settings;
 use crate::http::AcceptorTls;
+use crate::lifecycle::settings::Settings;
 
 const ALPN: [&[u8]; 2] = [b"h2", b"http/1.1"];
 

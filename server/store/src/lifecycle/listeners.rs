@@ -1,15 +1,58 @@
-//! The kinds of client listener, and the routes that each serves.
+//! The settings of the client listeners, and the routes that each kind serves.
 
 use axum::Router;
 use axum::extract::Request;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
+use quorate::TlsFiles;
+use quorate::inside::tls::{ClientCerts, TlsPolicy};
 use tower::ServiceExt;
 
 use crate::api::problem::ProblemType;
 use crate::api::rest::dialect::Dialect;
 use crate::api::rest::response::uncached;
 use crate::service::origin::MetricsListener;
+use crate::util::address::Address;
+use crate::util::socket_url::SocketUrl;
+
+/// A client listener.
+#[derive(Clone, Debug)]
+pub struct ListenerConfig {
+    /// Where it listens.
+    pub endpoint: Endpoint,
+    /// What it serves.
+    pub kind: ListenerKind,
+    /// Whether it uses TLS, if the node has a certificate.
+    pub has_tls: bool,
+    /// The flag or method that sets the address, for messages.
+    pub setting: &'static str,
+}
+
+/// The address of a listener.
+#[derive(Clone, Debug)]
+pub enum Endpoint {
+    /// Port 0 is any free port.
+    Tcp(Address),
+    /// A Unix socket.
+    Unix(SocketUrl),
+}
+
+/// The TLS settings of the client listeners.
+#[derive(Clone, Debug)]
+pub struct ListenerTls {
+    /// The certificate, its key, and the CAs of clients.
+    pub files: TlsFiles,
+    /// Whether the node generates the files if they are missing.
+    pub is_self_signed: bool,
+    /// Whether clients need certificates.
+    pub certificates: ClientCerts,
+    /// Whether the common name of a client certificate is the user.
+    pub cn_is_user: bool,
+    /// If not empty, a client certificate must be valid for one of these hosts.
+    pub allowed_hosts: Vec<String>,
+    /// The versions and cipher suites.
+    pub policy: TlsPolicy,
+}
 
 /// What a client listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,19 +3,20 @@
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use quorate::StartError;
 use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
 
-use super::listener_kind::ListenerKind;
-use super::settings::{BindError, Endpoint, ListenerConfig};
 use super::startup_router::{RouterCell, startup_router};
 use crate::http::{AcceptorTls, HttpServer, Listener, Routes};
+use crate::lifecycle::listeners::{Endpoint, ListenerConfig, ListenerKind};
+use crate::lifecycle::settings::BindError;
 use crate::util::address::Address;
 use crate::util::url::Url;
 
-/// The listeners, and the background tasks that stop with them.
-#[derive(Debug)]
+/// The listeners and their tasks. The default has none.
+#[derive(Debug, Default)]
 pub(super) struct Servers {
     all: Vec<ClientListener>,
     tasks: JoinSet<()>,
@@ -83,16 +84,13 @@ impl Servers {
     /// transferred it would respond with "no leader", and after 30 seconds of that Kubernetes lists everything again.
     pub(super) fn start(http: impl FnOnce() -> Arc<HttpServer>, sockets: BoundSockets, is_migrating: bool) -> Self {
         let accepts_clients = Arc::new(SetOnce::new_with((!is_migrating).then_some(())));
-        let tasks = JoinSet::new();
-        let ticker = JoinSet::new();
-        let stop = watch::Sender::new(false);
-        let mut servers = Self { all: Vec::new(), tasks, ticker, stop, accepts_clients };
+        let mut servers = Self { accepts_clients, ..Self::default() };
         // An HTTP server raises the process's limit of open files.
         if sockets.is_empty() {
             return servers;
         }
         let http = http();
-        servers.ticker.spawn(http.clone().run_ticker());
+        servers.ticker.spawn(http.clone().run_ticker().boxed());
         for (socket, listener) in sockets {
             let router = listener.router.clone();
             let tls = listener.tls.clone();
@@ -102,12 +100,13 @@ impl Servers {
             let is_monitoring = listener.kind == ListenerKind::Metrics;
             let accepts_clients = servers.accepts_clients.clone();
             let serving = http.clone().serve(socket, tls, is_monitoring, routes, servers.stopping());
-            servers.tasks.spawn(async move {
+            let task = async move {
                 if !is_monitoring {
                     accepts_clients.wait().await;
                 }
                 serving.await;
-            });
+            };
+            servers.tasks.spawn(task.boxed());
             servers.all.push(listener);
         }
         servers
@@ -142,24 +141,15 @@ impl Servers {
     /// Accepts clients once `ready` completes, unless they are accepted already.
     pub(super) fn accept_after(&mut self, ready: impl Future<Output = ()> + Send + 'static) {
         let accepts_clients = self.accepts_clients.clone();
-        if !accepts_clients.initialized() {
-            self.run(async move {
-                ready.await;
-                let _ = accepts_clients.set(());
-            });
-        }
-    }
-
-    /// Runs a task until the servers stop.
-    pub(super) fn run(&mut self, task: impl Future<Output = ()> + Send + 'static) {
-        let stopping = self.stopping();
-        self.tasks.spawn(async move {
+        let task = async move {
             tokio::select! {
                 biased;
-                () = stopping => {}
-                () = task => {}
+                // `stop` also sets it.
+                () = accepts_clients.wait() => {}
+                () = ready => drop(accepts_clients.set(())),
             }
-        });
+        };
+        self.tasks.spawn(task.boxed());
     }
 
     /// Stops accepting connections. Connected clients still get their responses.

@@ -1,21 +1,19 @@
 //! The read and write halves of a peer connection, with or without TLS.
 
+#[cfg(feature = "tls")]
+pub(super) mod tls;
+
 use std::io::{self, IoSlice};
-use std::net::{IpAddr, Shutdown};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, Waker, ready};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
-use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio_rustls::TlsStream;
 
-use super::tls::{Certificate, PeerTls, host_of};
 use crate::platform::net::{PeerCredential, ReadHalf, WriteHalf};
-use crate::sync::lock;
 
 /// Pieces are coalesced up to this size, so that a burst of small frames is one system call. Also the size of a read
 /// buffer.
@@ -36,31 +34,25 @@ pub struct PeerWrite(PeerWriteKind);
 
 #[derive(Debug)]
 enum PeerReadKind {
-    Plain { put_back: Vec<u8>, half: OwnedReadHalf },
-    Tls { stream: SharedTlsStream, certificate: Arc<Certificate>, tls: PeerTls },
+    Plain {
+        put_back: Vec<u8>,
+        half: OwnedReadHalf,
+    },
+    #[cfg(feature = "tls")]
+    Tls(tls::TlsReadHalf),
 }
 
 #[derive(Debug)]
 enum PeerWriteKind {
     Plain(OwnedWriteHalf),
-    Tls(TlsWriteHalf),
+    #[cfg(feature = "tls")]
+    Tls(tls::TlsWriteHalf),
 }
-
-#[derive(Debug)]
-struct TlsWriteHalf(SharedTlsStream);
 
 pub(super) fn plain_halves(stream: TcpStream) -> io::Result<(PeerRead, PeerWrite)> {
     stream.set_nodelay(true)?;
     let (read, write) = stream.into_split();
     Ok(PeerSocket::of(read, write).into_halves())
-}
-
-/// `cert` is the certificate of the remote end.
-pub(super) fn tls_halves(mut stream: TlsStream<PeerSocket>, cert: Certificate, tls: &PeerTls) -> (PeerRead, PeerWrite) {
-    stream.get_mut().0.bytes_left = None;
-    let stream = SharedTlsStream(Arc::new(Mutex::new(stream)));
-    let read = PeerReadKind::Tls { stream: stream.clone(), certificate: Arc::new(cert), tls: tls.clone() };
-    (PeerRead(read), PeerWrite(PeerWriteKind::Tls(TlsWriteHalf(stream))))
 }
 
 impl ReadHalf for PeerRead {
@@ -74,19 +66,16 @@ impl ReadHalf for PeerRead {
                 buf.extend_from_slice(put_back);
                 Ok(std::mem::take(put_back).len())
             }
-            PeerReadKind::Tls { stream, tls, .. } => match stream.read_buf(buf).await {
-                // A killed process sends no `close_notify`. Frames are length-prefixed, so truncation is still
-                // detected.
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
-                read => read.map_err(|error| tls.explained(error)),
-            },
+            #[cfg(feature = "tls")]
+            PeerReadKind::Tls(half) => half.read(buf).await,
         }
     }
 
     fn credential(&self) -> Option<Arc<dyn PeerCredential>> {
         match &self.0 {
             PeerReadKind::Plain { .. } => None,
-            PeerReadKind::Tls { certificate, .. } => Some(certificate.clone()),
+            #[cfg(feature = "tls")]
+            PeerReadKind::Tls(half) => Some(half.certificate.clone()),
         }
     }
 }
@@ -95,10 +84,8 @@ impl WriteHalf for PeerWrite {
     async fn write(&mut self, data: Vec<Bytes>) -> io::Result<()> {
         match &mut self.0 {
             PeerWriteKind::Plain(half) => write_coalesced(half, data).await,
-            PeerWriteKind::Tls(TlsWriteHalf(stream)) => {
-                write_coalesced(stream, data).await?;
-                stream.flush().await
-            }
+            #[cfg(feature = "tls")]
+            PeerWriteKind::Tls(half) => half.write(data).await,
         }
     }
 }
@@ -120,36 +107,6 @@ async fn write_coalesced(to: &mut (impl AsyncWrite + Unpin), data: Vec<Bytes>) -
         }
     }
     to.write_all(&coalesced).await
-}
-
-impl Drop for TlsWriteHalf {
-    /// Shuts down the write direction, like a plain half, although the read half keeps the socket.
-    fn drop(&mut self) {
-        let mut stream = lock(&self.0.0);
-        if Pin::new(&mut *stream).poll_shutdown(&mut Context::from_waker(Waker::noop())).is_pending() {
-            // The socket may already be closed.
-            let _ = SockRef::from(stream.get_ref().0.write.as_ref()).shutdown(Shutdown::Write);
-        }
-    }
-}
-
-impl PeerCredential for Certificate {
-    fn common_name(&self) -> Option<&str> {
-        self.common_name.as_deref()
-    }
-
-    fn covers(&self, addr: &str) -> bool {
-        self.is_valid_for(host_of(addr))
-    }
-
-    fn is_shared_host(&self, addr: &str) -> bool {
-        let host = host_of(addr);
-        host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-    }
-
-    fn describe(&self) -> String {
-        format!("{:?}, valid for {}", self.subject, self.listed_names())
-    }
 }
 
 /// A raw connection: before authentication, and below TLS.
@@ -174,6 +131,7 @@ impl PeerSocket {
             (PeerReadKind::Plain { put_back, half }, PeerWriteKind::Plain(write)) => {
                 Ok(Self { put_back, ..Self::of(half, write) })
             }
+            #[cfg(feature = "tls")]
             _ => Err(io::Error::other("this connection is protected already")),
         }
     }
@@ -229,29 +187,5 @@ impl AsyncWrite for PeerSocket {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.write).poll_shutdown(cx)
-    }
-}
-
-/// A TLS stream shared by its two halves. Each locks it for one poll.
-#[derive(Clone, Debug)]
-struct SharedTlsStream(Arc<Mutex<TlsStream<PeerSocket>>>);
-
-impl AsyncRead for SharedTlsStream {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *lock(&self.0)).poll_read(cx, buf)
-    }
-}
-
-impl AsyncWrite for SharedTlsStream {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *lock(&self.0)).poll_write(cx, buf)
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *lock(&self.0)).poll_flush(cx)
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *lock(&self.0)).poll_shutdown(cx)
     }
 }
