@@ -179,6 +179,17 @@ step_embedding() {
     tests/docs/embedding/run "$CARGO_TARGET_DIR/embedding"
 }
 
+# The default steps compile the libraries only with all their features.
+step_features() {
+    local minimal=(--locked --no-default-features --package quorate --package quorate-store)
+    local tests=(--test nodes --test without_features)
+    cargo clippy "${minimal[@]}" --lib "${tests[@]}" -- -D warnings
+    cargo clippy "${minimal[@]}" --lib "${tests[@]}" --features tls -- -D warnings
+    # Without its tests, which enable the API.
+    cargo clippy --locked --package quorate-store-sim -- -D warnings
+    timeout 2700 cargo test "${minimal[@]}" "${tests[@]}"
+}
+
 # Tests the library with the disk access that it has on other Unix systems, and type-checks the published crates for
 # macOS.
 step_portable() {

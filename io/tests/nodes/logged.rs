@@ -29,6 +29,7 @@ pub fn in_this_test(text: &str) -> Vec<String> {
 }
 
 /// The number of lines with this text, from any thread.
+#[cfg(feature = "tls")]
 pub fn count_all(text: &str) -> usize {
     LINES.lock().unwrap().iter().filter(|(_, line)| line.contains(text)).count()
 }

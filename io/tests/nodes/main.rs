@@ -33,3 +33,5 @@ mod slow_commands;
 mod slow_follower;
 mod typed;
 mod versions;
+#[cfg(not(feature = "tls"))]
+mod without_tls;

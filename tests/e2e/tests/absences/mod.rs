@@ -3,6 +3,7 @@
 //! and single folders of a package.
 
 mod cycles;
+mod features;
 mod source;
 
 use std::fs;
