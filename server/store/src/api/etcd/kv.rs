@@ -3,20 +3,20 @@
 use futures_util::{TryStreamExt, stream};
 use quorate_kv::api::{PutRequest, PutResponse, RangeRequest};
 use quorate_kv::{KvOutcome, PutCommand};
-use tonic::Status;
 
+use super::handler::UnaryOutput;
 use super::messages::{CompactionRequest, HeaderOnly, RangeStreamResponse};
 use super::method::{UnaryResponse, WireFormat};
-use super::routes::{ADMIN, GrpcRoutes, IntoUnary};
+use super::routes::{ADMIN, GrpcRoutes};
 use crate::service::memory::Reserved;
 use crate::service::{Authz, Error, Executed, Idempotency, RangeOutput};
 
-impl IntoUnary for RangeOutput {
-    async fn respond(self, format: WireFormat) -> Result<UnaryResponse, Status> {
-        match self {
-            Self::Whole(response) => response.respond(format).await,
-            Self::Chunked { head, chunks_bytes, chunks, demand } => {
-                UnaryResponse::chunked(&head, chunks_bytes, chunks, demand)
+impl From<RangeOutput> for UnaryOutput {
+    fn from(output: RangeOutput) -> Self {
+        match output {
+            RangeOutput::Whole(response) => response.into(),
+            RangeOutput::Chunked { head, chunks_bytes, chunks, demand } => {
+                Self::Encoded(UnaryResponse::chunked(&head, chunks_bytes, chunks, demand))
             }
         }
     }

@@ -60,6 +60,30 @@ impl EncodedRequest {
     }
 }
 
+/// A response of any type.
+pub(super) trait ResponseMessage: Send {
+    fn protobuf_len(&self) -> usize;
+    fn write_protobuf(&self, out: &mut Vec<u8>);
+    fn write_json(&self, out: &mut String);
+}
+
+impl<T: Message + Json> ResponseMessage for T {
+    fn protobuf_len(&self) -> usize {
+        self.encoded_len()
+    }
+
+    fn write_protobuf(&self, out: &mut Vec<u8>) {
+        self.encode_raw(out);
+    }
+
+    fn write_json(&self, out: &mut String) {
+        self.write(&[], out);
+    }
+}
+
+/// A response, with its memory reservation if it may be large.
+pub(super) type BoxMessage = Reserved<Box<dyn ResponseMessage>>;
+
 /// How a call encodes its responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WireFormat {
@@ -73,12 +97,9 @@ pub(super) enum WireFormat {
 }
 
 impl WireFormat {
-    pub(super) async fn encode(
-        self,
-        response: Reserved<impl Message + Json + 'static>,
-    ) -> Result<EncodedResponse, Status> {
-        let append = move |response: &_, out| self.append(response, out);
-        let payload = EncodedResponse::encode(response, Message::encoded_len, append).await?;
+    pub(super) async fn encode(self, response: BoxMessage) -> Result<EncodedResponse, Status> {
+        let payload =
+            EncodedResponse::encode(response, |it| it.protobuf_len(), move |it, out| self.append(&**it, out)).await?;
         if self.is_protobuf() && u32::try_from(payload.bytes.len()).is_err() { Err(too_large()) } else { Ok(payload) }
     }
 
@@ -86,18 +107,18 @@ impl WireFormat {
         matches!(self, Self::Protobuf | Self::GzipProtobuf)
     }
 
-    fn append(self, response: &(impl Message + Json), mut out: Vec<u8>) -> Vec<u8> {
+    fn append(self, response: &dyn ResponseMessage, mut out: Vec<u8>) -> Vec<u8> {
         if self.is_protobuf() {
-            let len = response.encoded_len();
+            let len = response.protobuf_len();
             out.reserve(PREFIX_BYTES + len);
             out.push(0);
             out.extend(u32::try_from(len).unwrap_or(u32::MAX).to_be_bytes());
-            response.encode_raw(&mut out);
+            response.write_protobuf(&mut out);
             return if self == Self::GzipProtobuf { gzip::compress(out) } else { out };
         }
         let (before, after) = if self == Self::JsonLine { ("{\"result\":", "}\n") } else { ("", "") };
         let mut text = String::from_utf8(out).unwrap_or_default() + before;
-        response.write(&[], &mut text);
+        response.write_json(&mut text);
         (text + after).into_bytes()
     }
 }

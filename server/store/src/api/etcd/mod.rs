@@ -15,6 +15,7 @@ mod fuzz;
 pub(crate) mod gateway;
 mod grpc_requests;
 mod gzip;
+mod handler;
 mod health;
 mod kv;
 mod lease;

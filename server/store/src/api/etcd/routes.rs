@@ -9,11 +9,10 @@ use axum::Router;
 use axum::routing::post;
 use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
 use openraft_rt::AsyncRuntime;
-use prost::Message;
 use quorate::inside::Runtime;
-use quorate_kv::json::{self, Json};
 use tonic::Status;
 
+use super::handler::{ApiMessage, IntoReserved, StreamHandler, TypedCall, UnaryHandler, UnaryOutput};
 use super::method::{
     AcceptedStream, CallHead, CallMetadata, EncodedRequest, GrpcMethod, MessageStream, MethodHandler, RequestFuture,
     UnaryResponse, WireFormat,
@@ -49,39 +48,6 @@ const LEARNER_METHODS: [&str; 7] = [
 /// authenticated: clients authenticate again only after such a response.
 const WATCH_METHOD: &str = "etcdserverpb.Watch/Watch";
 
-/// A request or a response.
-pub(super) trait ApiMessage: Message + Json + Default + 'static {}
-
-impl<T: Message + Json + Default + 'static> ApiMessage for T {}
-
-/// A handler's result: a response, with its memory reservation if it may be large.
-pub(super) trait IntoReserved: Send + 'static {
-    fn reserved(self) -> Reserved<impl ApiMessage>;
-}
-
-impl<T: ApiMessage> IntoReserved for T {
-    fn reserved(self) -> Reserved<impl ApiMessage> {
-        Reserved::<T>::from(self)
-    }
-}
-
-impl<T: ApiMessage> IntoReserved for Reserved<T> {
-    fn reserved(self) -> Reserved<impl ApiMessage> {
-        self
-    }
-}
-
-/// A unary handler's result.
-pub(super) trait IntoUnary: Send + 'static {
-    fn respond(self, format: WireFormat) -> impl Future<Output = Result<UnaryResponse, Status>> + Send;
-}
-
-impl<T: IntoReserved> IntoUnary for T {
-    async fn respond(self, format: WireFormat) -> Result<UnaryResponse, Status> {
-        format.encode(self.reserved()).await.map(UnaryResponse::Whole)
-    }
-}
-
 /// A router builder. Each method has a `name` in the current service, gateway `paths` below `/v3/`, and the `authz`
 /// that it requires.
 pub(super) struct GrpcRoutes {
@@ -115,7 +81,7 @@ impl GrpcRoutes {
     /// Like [`Self::unary`], for a handler that needs to know the wire format.
     pub(super) fn unary_by_format<
         Q: ApiMessage,
-        A: IntoUnary,
+        A: Into<UnaryOutput>,
         F: Future<Output = Result<A, Error>> + Send + 'static,
     >(
         self,
@@ -124,30 +90,9 @@ impl GrpcRoutes {
         authz: Authz,
         handler: impl Fn(Service, Q, WireFormat) -> F + Copy + Send + Sync + 'static,
     ) -> Self {
-        let interceptor = self.interceptor(name, authz);
-        let is_txn = name == "Txn";
-        let call = move |head: CallHead, request: RequestFuture| {
-            let interceptor = interceptor.clone();
-            let format = head.format;
-            let responded = async move {
-                let (store, metadata) = interceptor.authorize(head).await?;
-                let encoded = request.await?;
-                let Reserved { value: request, memory } =
-                    store.decode(encoded.decoded_bytes(is_txn), || encoded.decode::<Q>()).await?;
-                // Other requests are small once decoded, and some wait for hours.
-                let request = request?;
-                let _memory = memory.filter(|_| is_txn);
-                let entry =
-                    interceptor.is_audited().then(|| store.start_audit(&interceptor.name, &json::text(&request)));
-                let responded = handler(store, request, format).await;
-                if let Some(entry) = entry {
-                    entry.finish(responded.as_ref().err().map(ToString::to_string));
-                }
-                responded.map_err(|error| metadata.status(error))?.respond(format).await
-            };
-            responded.boxed()
-        };
-        self.add(name, paths, authz, MethodHandler::Unary(Box::new(call)))
+        let decode: UnaryHandler =
+            Box::new(move |request| Ok(Box::new(TypedCall { request: request.decode::<Q>()?, handler })));
+        self.add_unary(name, paths, authz, decode)
     }
 
     /// Adds a method with one request and a stream of responses.
@@ -177,36 +122,34 @@ impl GrpcRoutes {
         authz: Authz,
         handler: impl Fn(Service, CallMetadata, MessageStream<Q>) -> S + Copy + Send + Sync + 'static,
     ) -> Self {
-        let interceptor = self.interceptor(name, authz);
-        let call = move |head: CallHead| {
-            let interceptor = interceptor.clone();
-            let format = head.format;
-            let accepted = async move {
-                let (store, metadata) = interceptor.authorize(head).await?;
-                if interceptor.is_audited() {
-                    store.start_audit(&interceptor.name, "").finish(None);
-                }
-                let encode = move |response: A| async move { Ok(format.encode(response.reserved()).await?.bytes) };
-                let serve = move |requests: MessageStream<EncodedRequest>| {
-                    let requests = requests.map(|request| request?.decode_small()).boxed();
-                    let responses = AssertUnwindSafe(handler(store, metadata, requests).and_then(encode));
-                    responses.catch_unwind().map(|response| response.unwrap_or_else(|_| Err(panicked()))).boxed()
-                };
-                Ok(AcceptedStream { is_denied: metadata.denial.is_some(), serve: Box::new(serve) })
-            };
-            accepted.boxed()
-        };
-        self.add(name, paths, authz, MethodHandler::Streaming(Box::new(call)))
+        let serve: StreamHandler = Box::new(move |store, metadata, requests| {
+            let requests = requests.map(|request| request?.decode_small()).boxed();
+            handler(store, metadata, requests).map_ok(A::reserved).boxed()
+        });
+        self.add_streaming(name, paths, authz, serve)
     }
 
     pub(super) fn finish(self) -> (Router, GrpcMethods) {
         (self.router, self.methods)
     }
 
-    fn interceptor(&self, name: &str, authz: Authz) -> Arc<Interceptor> {
+    fn add_unary(self, name: &str, paths: &[&str], authz: Authz, handler: UnaryHandler) -> Self {
+        let method =
+            Arc::new(UnaryMethod { interceptor: self.interceptor(name, authz), is_txn: name == "Txn", handler });
+        let call = move |head, request| method.clone().call(head, request).boxed();
+        self.add(name, paths, authz, MethodHandler::Unary(Box::new(call)))
+    }
+
+    fn add_streaming(self, name: &str, paths: &[&str], authz: Authz, handler: StreamHandler) -> Self {
+        let method = Arc::new(StreamingMethod { interceptor: self.interceptor(name, authz), handler });
+        let accept = move |head| method.clone().accept(head).boxed();
+        self.add(name, paths, authz, MethodHandler::Streaming(Box::new(accept)))
+    }
+
+    fn interceptor(&self, name: &str, authz: Authz) -> Interceptor {
         let name = format!("{}/{name}", self.service);
         let allows_learner = LEARNER_METHODS.contains(&&*name);
-        Arc::new(Interceptor { store: self.store.clone(), name, authz, allows_learner })
+        Interceptor { store: self.store.clone(), name, authz, allows_learner }
     }
 
     fn add(mut self, name: &str, paths: &[&str], authz: Authz, handler: MethodHandler) -> Self {
@@ -228,6 +171,57 @@ fn route(mut router: Router, grpc_path: &str, paths: &[&str], method: Arc<GrpcMe
         router = router.route(&path, post(move |request| gateway::serve(method, request)));
     }
     router.route(grpc_path, post(move |request| protobuf::serve(method, ClientOrigin::of(&request), request)))
+}
+
+struct UnaryMethod {
+    interceptor: Interceptor,
+    is_txn: bool,
+    handler: UnaryHandler,
+}
+
+impl UnaryMethod {
+    async fn call(self: Arc<Self>, head: CallHead, request: RequestFuture) -> Result<UnaryResponse, Status> {
+        let format = head.format;
+        let (store, metadata) = self.interceptor.authorize(head).await?;
+        let encoded = request.await?;
+        let method = self.clone();
+        let Reserved { value: call, memory } =
+            store.decode(encoded.decoded_bytes(self.is_txn), move || (method.handler)(encoded)).await?;
+        let call = call?;
+        // Other requests are small once decoded, and some wait for hours.
+        let _memory = memory.filter(|_| self.is_txn);
+        let entry =
+            self.interceptor.is_audited().then(|| store.start_audit(&self.interceptor.name, &call.request_text()));
+        let output = call.run(store, format).await;
+        if let Some(entry) = entry {
+            entry.finish(output.as_ref().err().map(ToString::to_string));
+        }
+        match output.map_err(|error| metadata.status(error))? {
+            UnaryOutput::Message(response) => format.encode(response).await.map(UnaryResponse::Whole),
+            UnaryOutput::Encoded(response) => response,
+        }
+    }
+}
+
+struct StreamingMethod {
+    interceptor: Interceptor,
+    handler: StreamHandler,
+}
+
+impl StreamingMethod {
+    async fn accept(self: Arc<Self>, head: CallHead) -> Result<AcceptedStream, Status> {
+        let format = head.format;
+        let (store, metadata) = self.interceptor.authorize(head).await?;
+        if self.interceptor.is_audited() {
+            store.start_audit(&self.interceptor.name, "").finish(None);
+        }
+        let encode = move |response| async move { Ok(format.encode(response).await?.bytes) };
+        let serve = move |requests: MessageStream<EncodedRequest>| {
+            let responses = AssertUnwindSafe((self.handler)(store, metadata, requests).and_then(encode));
+            responses.catch_unwind().map(|response| response.unwrap_or_else(|_| Err(panicked()))).boxed()
+        };
+        Ok(AcceptedStream { is_denied: metadata.denial.is_some(), serve: Box::new(serve) })
+    }
 }
 
 /// The checks before every call: a known leader if required, authorization, and the learner restriction.
