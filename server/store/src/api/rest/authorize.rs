@@ -7,16 +7,14 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::handler::Handler;
 use axum::http::Method;
-use axum::response::{IntoResponse, Response};
-use futures_util::future::BoxFuture;
+use axum::response::IntoResponse;
 
 use super::api::{RestApi, RestResult};
 use super::body::read_body;
+use super::handler::{BoxResponse, RestHandler};
 use crate::api::problem::Problem;
 use crate::service::origin::MetricsListener;
 use crate::service::{Authz, Credentials};
-
-type BoxResponse = BoxFuture<'static, Response>;
 
 /// A handler with the authorization that it requires.
 #[derive(Clone)]
@@ -29,7 +27,7 @@ struct AuthRoute {
 }
 
 impl RestApi {
-    pub(super) fn auth<T>(&self, authz: Authz, inner: impl Handler<T, Self, Future = BoxResponse>) -> AuthHandler {
+    pub(super) fn auth<T>(&self, authz: Authz, inner: impl RestHandler<T>) -> AuthHandler {
         let handler = Box::new(move |request, api| inner.clone().call(request, api));
         AuthHandler(Arc::new(AuthRoute { api: self.clone(), authz, handler }))
     }

@@ -45,6 +45,7 @@ pub(crate) mod cluster;
 pub(crate) mod diagnostics;
 pub mod dialect;
 mod error;
+mod handler;
 mod health;
 mod history;
 pub(crate) mod item;
@@ -86,10 +87,10 @@ use crate::service::{Authz, RootCheck, Service};
 pub(crate) fn with_metrics(router: Router, metrics: &MetricsExporter) -> Router {
     let api = RestApi { store: metrics.store().clone(), limits: Limits::default() };
     let scraped = metrics.clone();
-    let page = get(api.auth(Authz::User, move || metrics::get(scraped)));
+    let page = get(api.auth(Authz::User, move |_| metrics::get(scraped)));
     let page = page.fallback(method_not_allowed).layer(MapResponseLayer::new(uncached));
     let sampled = metrics.clone();
-    let recent = get(api.auth(Authz::User, move |uri: Uri| metrics::recent(sampled, uri)));
+    let recent = get(api.auth(Authz::User, move |_, uri: Uri| metrics::recent(sampled, uri)));
     let recent = recent.fallback(method_not_allowed).layer(MapResponseLayer::new(uncached));
     router
         .route("/metrics", page)

@@ -48,12 +48,12 @@ pub(super) fn routes(api: &RestApi, values: ValueType) -> Router {
         .route("/key/{*key}", set.get(value).delete(api.auth(Authz::Permission, remove)))
 }
 
-async fn no_key() -> Problem {
+async fn no_key(_: State<RestApi>) -> Problem {
     ProblemType::InvalidKey.problem("the key is missing; write /key/{key}")
 }
 
-async fn delete_without_key() -> Problem {
-    no_key().await.for_write()
+async fn delete_without_key(api: State<RestApi>) -> Problem {
+    no_key(api).await.for_write()
 }
 
 async fn value(api: RestApi, values: ValueType, uri: Uri) -> RestResult {
