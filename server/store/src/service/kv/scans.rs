@@ -9,6 +9,7 @@
 //!
 //! Each attempt starts over. A small read thus needs no thread, waits for no large read, and blocks at most a step.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,11 @@ use crate::service::{Error, RequestPhase, Result, Service};
 /// How long a large read waits for memory, and how long the large response to a write does.
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(30);
 const WRITE_MEMORY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A read's result without its type, so that the attempts are compiled once and not for every read.
+type ScanResult = Box<dyn Any + Send>;
+type SmallRead = dyn Fn(&dyn StateRef) -> ScanResult + Send + Sync;
+type ReservingRead<T> = dyn Fn(&dyn StateRef, Reserve<'_>) -> T + Send + Sync;
 
 /// The concurrency and memory limits for scans.
 pub(crate) struct ScanLimits {
@@ -59,6 +65,10 @@ pub(crate) enum ScanConsumer {
     Stream,
 }
 
+fn downcast<T: 'static>(result: ScanResult) -> T {
+    *result.downcast().expect("a scan returns the result of its own read")
+}
+
 /// The memory for a result plus its protobuf or JSON encoding.
 fn with_encoding(bytes: usize) -> usize {
     bytes.saturating_mul(5) / 2
@@ -89,9 +99,20 @@ impl Service {
         view: &View,
         read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
     ) -> Result<Option<(T, bool)>, ReadError> {
-        let read = Arc::new(read);
+        let read: Arc<SmallRead> = Arc::new(move |state| Box::new(read(state)));
+        let found = self.scan_within(other, removed_max, view, read).await?;
+        Ok(found.map(|(result, is_long)| (downcast(result), is_long)))
+    }
+
+    async fn scan_within(
+        &self,
+        other: Work,
+        removed_max: u64,
+        view: &View,
+        read: Arc<SmallRead>,
+    ) -> Result<Option<(ScanResult, bool)>, ReadError> {
         let first = read.clone();
-        let first = Arc::new(move |state: &dyn StateRef, _: Reserve<'_>| first(state));
+        let first: Arc<ReservingRead<_>> = Arc::new(move |state, _| first(state));
         if let Some(found) = self.try_short_scan(ScanConsumer::Stream, other, removed_max, view, first).await? {
             return Ok(Some((found, false)));
         }
@@ -107,7 +128,18 @@ impl Service {
         view: &View,
         read: impl Fn(&dyn StateRef, Reserve<'_>) -> Result<T> + Send + Sync + 'static,
     ) -> Result<Reserved<T>> {
-        let read = Arc::new(read);
+        let read: Arc<ReservingRead<Result<ScanResult>>> =
+            Arc::new(move |state, reserve| Ok(Box::new(read(state, reserve)?)));
+        Ok(self.scan_reserving(consumer, other, view, read).await?.map(downcast))
+    }
+
+    async fn scan_reserving(
+        &self,
+        consumer: ScanConsumer,
+        other: Work,
+        view: &View,
+        read: Arc<ReservingRead<Result<ScanResult>>>,
+    ) -> Result<Reserved<ScanResult>> {
         if let Some(found) = self.try_short_scan(consumer, other, u64::MAX, view, read.clone()).await? {
             return found.map(Reserved::from);
         }
@@ -164,7 +196,7 @@ impl Service {
         other: Work,
         removed_max: u64,
         view: &View,
-        read: Arc<impl Fn(&dyn StateRef, Reserve<'_>) -> T + Send + Sync + 'static>,
+        read: Arc<ReservingRead<T>>,
     ) -> Result<Option<T>, ReadError> {
         let within = move |view: &View, limit: Work| {
             let found = view.query_bounded(limit.rows.min(removed_max), |state| {
