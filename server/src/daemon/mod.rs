@@ -11,6 +11,7 @@ mod systemd;
 use std::io;
 use std::pin::Pin;
 
+use futures_util::FutureExt;
 use quorate::{Node, StartError, StopError};
 use quorate_store::Store;
 use quorate_store::api::Address;
@@ -142,12 +143,12 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
 fn spawn_tasks(config: &ServerConfig, store: &Store, node: Node) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     if config.etcd.is_some() {
-        tasks.spawn(ready::notify_as_etcd(store.clone(), node));
+        tasks.spawn(ready::notify_as_etcd(store.clone(), node).boxed());
     } else if let Some(systemd) = Systemd::find() {
-        tasks.spawn(ready::notify_systemd(systemd, node, ready::bootstraps_with_peers(config)));
+        tasks.spawn(ready::notify_systemd(systemd, node, ready::bootstraps_with_peers(config)).boxed());
     }
     if let Some((address, request)) = config.dialect.as_ref().and_then(|listener| listener.join.clone()) {
-        tasks.spawn(hraftd_join::request_join(address, request));
+        tasks.spawn(hraftd_join::request_join(address, request).boxed());
     }
     tasks
 }

@@ -6,6 +6,8 @@ use std::process::{ExitCode, exit};
 use std::thread;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
+
 use crate::cli::common::{AdminError, CmdResult, Console, SignalPolicy, code};
 use crate::daemon::signals::{interrupted, interrupted_again};
 use crate::escape;
@@ -23,6 +25,11 @@ pub(super) fn run_and_print<E: Into<AdminError>>(command: impl Future<Output = R
 
 /// Runs a command. A signal drops its future, which removes its temporary files.
 pub(super) fn run(on_signal: SignalPolicy, command: impl Future<Output = CmdResult>) -> ExitCode {
+    run_boxed(on_signal, Box::pin(command))
+}
+
+/// Not generic, because tokio compiles its scheduler's loop again for each type of future.
+fn run_boxed(on_signal: SignalPolicy, command: LocalBoxFuture<'_, CmdResult>) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return fail(&error, code::FAILED),
