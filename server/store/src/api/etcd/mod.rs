@@ -34,6 +34,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing::get;
+use futures_util::future::BoxFuture;
 use quorate::Node;
 use quorate::inside::Platform;
 
@@ -74,7 +75,12 @@ pub fn etcd<P: Platform>(node: Node<P>) -> Router {
 /// While `node` is the leader, admits the nodes for which etcd's `MemberAdd` has reserved an id. Runs until `node`
 /// stops. A program that serves [`etcd`] or [`app`](crate::api::app) itself must run this on every node.
 pub async fn admit_reserved<P: Platform>(node: Node<P>) {
-    Service::new(node.erase()).run_leader_tasks().await;
+    leader_tasks(node.erase()).await;
+}
+
+/// Boxed, so that the tasks are compiled with this crate and not again with its users.
+fn leader_tasks(node: Node) -> BoxFuture<'static, ()> {
+    Box::pin(Service::new(node).run_leader_tasks())
 }
 
 /// The router, and its gRPC methods for a server that calls them directly.
