@@ -1,12 +1,12 @@
 //! A headless Chromium, driven by chromedriver over the WebDriver protocol (W3C), in plain HTTP.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::http::Client;
 use crate::skip::skip;
 
 /// The timeout of a WebDriver request.
@@ -125,38 +125,17 @@ impl Browser {
     }
 
     fn request(&self, method: &str, path: &str, body: &Value) -> Value {
-        let response = self.exchange(method, path, &body.to_string()).expect("chromedriver responds");
-        let response: Value = serde_json::from_str(&response).expect("the response is JSON");
-        let value = response["value"].clone();
+        let response = Client::new(self.port, TIMEOUT).send(method, path, Some(body.to_string().as_bytes()));
+        let value = response.expect("chromedriver responds").json()["value"].take();
         assert!(value.get("error").is_none(), "{method} {path} {body}: {value}");
         value
-    }
-
-    fn exchange(&self, method: &str, path: &str, body: &str) -> std::io::Result<String> {
-        let mut stream = TcpStream::connect(("127.0.0.1", self.port))?;
-        stream.set_read_timeout(Some(TIMEOUT))?;
-        let length = body.len();
-        write!(stream, "{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}")?;
-        let mut response = BufReader::new(stream);
-        let (mut line, mut bytes) = (String::new(), 0);
-        while response.read_line(&mut line)? > 2 {
-            if let Some((name, value)) =
-                line.split_once(':').filter(|(name, _)| name.eq_ignore_ascii_case("content-length"))
-            {
-                bytes = value.trim().parse().unwrap_or_else(|_| panic!("{name} is a number"));
-            }
-            line.clear();
-        }
-        let mut content = vec![0; bytes];
-        response.read_exact(&mut content)?;
-        Ok(String::from_utf8_lossy(&content).into_owned())
     }
 }
 
 impl Drop for Browser {
     fn drop(&mut self) {
         if !self.session.is_empty() {
-            let _ = self.exchange("DELETE", &format!("/session/{}", self.session), "");
+            let _ = Client::new(self.port, TIMEOUT).send("DELETE", &format!("/session/{}", self.session), None);
         }
         let _ = self.driver.kill();
         let _ = self.driver.wait();

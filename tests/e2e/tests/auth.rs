@@ -31,10 +31,10 @@ fn start(cluster: &mut Cluster, index: usize, password: &str, flags: &[&str]) {
 /// Retries while the node is unavailable.
 fn send(cluster: &Cluster, index: usize, authorization: &str, request: &str, body: &str) -> Response {
     let (method, target) = request.split_once(' ').expect("a method and a target");
-    let bytes =
-        http::with_header(&http::request(method, target, Some(body.as_bytes())), ("authorization", authorization));
+    let headers = [("authorization", authorization)];
+    let body = (method != "GET").then_some(body.as_bytes());
     eventually(request, DEADLINE, || {
-        match http::Client::new(cluster.nodes[index].api_port, DEADLINE).exchange(&bytes) {
+        match http::Client::new(cluster.nodes[index].api_port, DEADLINE).send_with(method, target, &headers, body) {
             Ok(response) if response.status < 500 => Ok(response),
             other => Err(format!("{other:?}")),
         }

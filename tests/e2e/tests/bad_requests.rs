@@ -38,10 +38,11 @@ fn assert_serves(cluster: &Cluster) {
 #[test]
 fn txn_with_oversized_response_is_reported_as_applied() {
     let (cluster, port) = single_node("bad-large-response");
+    let mut client = http::Client::new(port, TIMEOUT);
     cluster.put(0, "a", &format!("\"{}\"", "x".repeat(1_000_000)));
     let gets = r#"{"get": {"key": "a"}}, "#.repeat(40);
     let txn = format!(r#"{{"then": [{gets} {{"put": {{"key": "b", "value": 1}}}}]}}"#);
-    let response = send_raw(port, &http::request("POST", "/txn", Some(txn.as_bytes()))).expect("a response");
+    let response = client.send("POST", "/txn", Some(txn.as_bytes())).expect("a response");
     assert_eq!((response.status, response.problem().as_deref()), (409, Some("answer-not-kept")));
     let problem = response.json();
     assert!(problem["outcome"] == "applied" && problem["succeeded"] == true, "{problem}");
@@ -50,7 +51,7 @@ fn txn_with_oversized_response_is_reported_as_applied() {
     // The gateway reports the gRPC code and message. The keys are `a` and `c`.
     let ranges = r#"{"request_range": {"key": "YQ=="}}, "#.repeat(40);
     let txn = format!(r#"{{"success": [{ranges} {{"request_put": {{"key": "Yw==", "value": "Mg=="}}}}]}}"#);
-    let status = send_raw(port, &http::request("POST", "/v3/kv/txn", Some(txn.as_bytes()))).expect("a response").json();
+    let status = client.send("POST", "/v3/kv/txn", Some(txn.as_bytes())).expect("a response").json();
     let revision = problem["revision"].as_u64().expect("a revision") + 1;
     assert_eq!(status["code"], 9, "FAILED_PRECONDITION is not retried: {status}");
     assert!(status.to_string().contains(&format!("the write was applied at revision {revision},")), "{status}");

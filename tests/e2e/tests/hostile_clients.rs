@@ -152,42 +152,38 @@ fn cross_origin_browser_requests_are_rejected() {
     cluster.start(0);
     cluster.wait_leader();
     let port = cluster.nodes[0].api_port;
-    let send = |method: &str, target: &str, headers: &str| {
-        let mut stream = connect(port);
-        let request = format!("{method} {target} HTTP/1.1\r\n{headers}\r\nContent-Length: 2\r\n\r\n{{}}");
-        stream.write_all(request.as_bytes()).expect("it is connected");
-        Response::read(&mut BufReader::new(stream)).expect("a response")
+    let send = |method: &str, target: &str, headers: &[(&str, &str)]| {
+        let body = (method != "GET").then_some(&b"{}"[..]);
+        Client::new(port, TIMEOUT).send_with(method, target, headers, body).expect("a response")
     };
-    let agent = "User-Agent: Mozilla/5.0 (X11; Linux x86_64)";
+    let agent = ("User-Agent", "Mozilla/5.0 (X11; Linux x86_64)");
     for (method, target, headers) in [
-        ("POST", "/cluster/leader", "Host: localhost\r\nOrigin: http://evil.example"),
-        ("DELETE", "/cluster/nodes/n1?force=true", "Host: 127.0.0.1\r\nOrigin: http://evil.example"),
-        ("PUT", "/kv/a", "Host: evil.example\r\nOrigin: http://evil.example"),
-        ("PUT", "/kv/a", "Host: localhost\r\nSec-Fetch-Site: cross-site"),
+        ("POST", "/cluster/leader", &[("Host", "localhost"), ("Origin", "http://evil.example")]),
+        ("DELETE", "/cluster/nodes/n1?force=true", &[("Host", "127.0.0.1"), ("Origin", "http://evil.example")]),
+        ("PUT", "/kv/a", &[("Host", "evil.example"), ("Origin", "http://evil.example")]),
+        ("PUT", "/kv/a", &[("Host", "localhost"), ("Sec-Fetch-Site", "cross-site")]),
     ] {
         let rejected = send(method, target, headers);
-        assert_eq!((rejected.status, rejected.problem().as_deref()), (403, Some("forbidden")), "{method} {headers}");
+        assert_eq!((rejected.status, rejected.problem().as_deref()), (403, Some("forbidden")), "{method} {headers:?}");
         assert_eq!(rejected.json()["outcome"], "not-applied");
         assert!(rejected.text().contains("--allowed-hosts"), "{}", rejected.text());
     }
-    let rebound = send("GET", "/kv", &format!("Host: evil.example\r\n{agent}"));
+    let rebound = send("GET", "/kv", &[("Host", "evil.example"), agent]);
     assert_eq!((rebound.status, rebound.header("cache-control")), (403, Some("no-store")));
     assert_eq!(cluster.list(0).revision, 0);
     for headers in [
-        format!("Host: kv.example.com\r\n{agent}"),
-        "Host: localhost\r\nOrigin: https://admin.example.com".to_owned(),
-        "Host: kv.example.com".to_owned(),
+        &[("Host", "kv.example.com"), agent][..],
+        &[("Host", "localhost"), ("Origin", "https://admin.example.com")],
+        &[("Host", "kv.example.com")],
     ] {
-        assert_eq!(send("PUT", "/kv/a", &headers).status, 200, "{headers}");
+        assert_eq!(send("PUT", "/kv/a", headers).status, 200, "{headers:?}");
     }
 }
 
 /// The status of a `GET` with this `Host` and no browser headers.
 fn status_at(port: u16, host: &str, target: &str) -> u16 {
-    let mut stream = connect(port);
-    let request = format!("GET {target} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: x\r\n\r\n");
-    stream.write_all(request.as_bytes()).expect("it is connected");
-    Response::read(&mut BufReader::new(stream)).expect("a response").status
+    let headers = [("Host", host), ("User-Agent", "x")];
+    Client::new(port, TIMEOUT).send_with("GET", target, &headers, None).expect("a response").status
 }
 
 #[test]

@@ -169,8 +169,8 @@ fn a_backup_is_restored() {
 
 /// A request by the user `ann`, who may read and write below `app/`.
 fn as_ann(node: &Node, method: &str, target: &str) -> http::Response {
-    let request = http::with_header(&http::request(method, target, None), ("authorization", "Basic YW5uOm9sZC1hbm4="));
-    http::Client::new(node.api_port, DEADLINE).exchange(&request).expect("a response")
+    let headers = [("authorization", "Basic YW5uOm9sZC1hbm4=")];
+    http::Client::new(node.api_port, DEADLINE).send_with(method, target, &headers, None).expect("a response")
 }
 
 /// Asserts that the node has the lease, the users and the permissions of `full/`. Revokes the lease.

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
-use e2e::http::{self, Response};
+use e2e::http::{self, Response, SendError};
 use e2e::{DEADLINE, eventually};
 use serde_json::Value;
 
@@ -23,19 +23,21 @@ impl Client {
     }
 
     pub fn get(&mut self, target: &str) -> Response {
-        self.exchange(&http::request("GET", target, None))
+        self.retry(|http| http.get(target))
     }
 
     /// Sends a write with an `Idempotency-Key`, retrying until success.
     pub fn post(&mut self, target: &str, key: &str, body: &Value) -> Value {
-        let response = self.exchange(&post(target, key, body));
+        let body = body.to_string();
+        let headers = [("Idempotency-Key", key)];
+        let response = self.retry(|http| http.send_with("POST", target, &headers, Some(body.as_bytes())));
         assert_eq!(response.status, 200, "{}", response.text());
         self.replayed += u64::from(response.header("idempotency-replayed").is_some());
         response.json()
     }
 
-    fn exchange(&mut self, request: &[u8]) -> Response {
-        eventually("a node responds", 2 * DEADLINE, || match self.http.exchange(request) {
+    fn retry(&mut self, send: impl Fn(&mut http::Client) -> Result<Response, SendError>) -> Response {
+        eventually("a node responds", 2 * DEADLINE, || match send(&mut self.http) {
             Ok(response) if response.status < 500 => Ok(response),
             failed => {
                 self.ports.rotate_left(1);
@@ -59,9 +61,8 @@ pub fn send(port: u16, request: &[u8]) -> Option<BufReader<TcpStream>> {
 
 /// The server-sent events of a watch, until the connection closes. An error event has no id.
 pub fn events(port: u16, query: &str, last_id: &str) -> impl Iterator<Item = (Option<String>, Value)> + use<> {
-    // HTTP/1.0 avoids chunked encoding.
-    let head = format!("Host: localhost\r\nAccept: text/event-stream\r\nLast-Event-ID: {last_id}\r\n\r\n");
-    let stream = send(port, format!("GET /watch?{query} HTTP/1.0\r\n{head}").as_bytes());
+    let headers = [("Accept", "text/event-stream"), ("Last-Event-ID", last_id)];
+    let stream = http::Client::new(port, DEADLINE).stream(&format!("/watch?{query}"), &headers);
     let (mut id, mut data) = (None, None);
     stream.into_iter().flat_map(|stream| stream.lines().map_while(Result::ok)).filter_map(move |line| {
         match line.split_once(": ") {
