@@ -79,19 +79,27 @@ pub struct ReadResult<T> {
     pub found: T,
 }
 
-/// A client of one node. Keys and prefixes are not URL-escaped, since no test needs that.
+/// A client of one node. The caller percent-encodes keys and prefixes.
 #[derive(Debug)]
-pub struct Client(http::Client);
+pub struct Client {
+    http: http::Client,
+    expects_only_outages: bool,
+}
 
 impl Client {
     /// Creates a client for the API at `port` with a per-request timeout.
     pub fn new(port: u16, timeout: Duration) -> Self {
-        Self(http::Client::new(port, timeout))
+        Self { http: http::Client::new(port, timeout), expects_only_outages: false }
+    }
+
+    /// Makes the client check each error with [`assert_outage`].
+    pub fn expecting_only_outages(self) -> Self {
+        Self { expects_only_outages: true, ..self }
     }
 
     /// Writes a value, a JSON document.
     pub fn put(&mut self, key: &str, value: &str) -> KvOutcome<Put> {
-        let sent = self.0.send("PUT", &format!("/kv/{key}"), Some(value.as_bytes()));
+        let sent = self.send("PUT", &format!("/kv/{key}"), &[], Some(value.as_bytes()));
         write_outcome(sent, |body| put(&body))
     }
 
@@ -102,7 +110,7 @@ impl Client {
         value: &str,
         precondition: (&str, &str),
     ) -> KvOutcome<Result<Put, FailedCondition>> {
-        match self.0.put_with(&format!("/kv/{key}"), precondition, value.as_bytes()) {
+        match self.send("PUT", &format!("/kv/{key}"), &[precondition], Some(value.as_bytes())) {
             Ok(response) if response.status == 412 => {
                 assert_eq!(response.json()["outcome"], "not-applied", "{response:?}");
                 let revision = |tag: &str| tag.trim_matches('"').split('-').next()?.parse().ok();
@@ -118,7 +126,7 @@ impl Client {
 
     /// Removes a key.
     pub fn delete(&mut self, key: &str) -> KvOutcome<Delete> {
-        let sent = self.0.send("DELETE", &format!("/kv/{key}"), None);
+        let sent = self.send("DELETE", &format!("/kv/{key}"), &[], None);
         let deleted = |body: &Value| body["deleted"].as_bool().expect("deleted is true or false");
         write_outcome(sent, |body| Delete { revision: number(&body["revision"]), deleted: deleted(&body) })
     }
@@ -126,7 +134,7 @@ impl Client {
     /// Reads a key; `stale` asks for `consistency=stale`.
     pub fn get(&mut self, key: &str, stale: bool) -> KvOutcome<ReadResult<Option<KvItem>>> {
         let consistency = if stale { "stale" } else { "linearizable" };
-        let response = match check_read(self.0.get(&format!("/kv/{key}?consistency={consistency}"))) {
+        let response = match check_read(self.send("GET", &format!("/kv/{key}?consistency={consistency}"), &[], None)) {
             Ok(response) => response,
             Err(why) => return KvOutcome::NotApplied(why),
         };
@@ -148,7 +156,7 @@ impl Client {
     pub fn list(&mut self, prefix: &str, stale: bool) -> KvOutcome<ReadResult<Vec<KvItem>>> {
         let consistency = if stale { "stale" } else { "linearizable" };
         let target = format!("/kv?limit=1000&consistency={consistency}&prefix={prefix}");
-        let response = match check_read(self.0.get(&target)) {
+        let response = match check_read(self.send("GET", &target, &[], None)) {
             Ok(response) => response,
             Err(why) => return KvOutcome::NotApplied(why),
         };
@@ -165,6 +173,31 @@ impl Client {
         });
         KvOutcome::Done(ReadResult { revision: number(&body["revision"]), found: items.collect() })
     }
+
+    fn send(
+        &mut self,
+        method: &str,
+        target: &str,
+        headers: &[(&str, &str)],
+        body: Option<&[u8]>,
+    ) -> Result<Response, SendError> {
+        let response = self.http.send_with(method, target, headers, body)?;
+        if self.expects_only_outages && !matches!(response.status, 200 | 404 | 412) {
+            assert_outage(&response);
+        }
+        Ok(response)
+    }
+}
+
+/// Asserts that a crash, a partition or a membership change explains an error, and that it has the documented form.
+pub fn assert_outage(response: &Response) {
+    let is_documented = match response.problem().unwrap_or_default().as_str() {
+        "no-leader" | "leader-changed" | "unreachable" | "timeout" | "overloaded" | "stopping" | "removed"
+        | "not-admitted" | "not-ready" => response.status == 503 && response.header("retry-after").is_some(),
+        "outcome-unknown" => response.status == 504 && response.json()["outcome"] == "unknown",
+        _ => false,
+    };
+    assert!(is_documented, "unexpected response {} {} {:?}", response.status, response.text(), response.headers);
 }
 
 fn put(body: &Value) -> Put {

@@ -29,6 +29,16 @@ impl Random {
         usize::try_from(self.0.below(bound)).expect("it is below a usize")
     }
 
+    /// True with probability 1/`count`.
+    pub fn one_in(&mut self, count: usize) -> bool {
+        self.below(count) == 0
+    }
+
+    /// One of the items, of which there must be some.
+    pub fn pick<T: Copy>(&mut self, items: &[T]) -> T {
+        items[self.below(items.len())]
+    }
+
     /// The items in random order.
     pub fn shuffled<T>(&mut self, mut items: Vec<T>) -> Vec<T> {
         for end in (1..items.len()).rev() {

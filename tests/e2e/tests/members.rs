@@ -153,6 +153,27 @@ fn a_removal_that_would_lose_the_quorum_is_rejected() {
     wait_voters(&cluster.nodes[leader], &names);
 }
 
+#[test]
+fn joining_node_uses_the_etags_of_its_cluster() {
+    let cluster = Cluster::started("members-etags", 1);
+    cluster.put(0, "a", "1");
+    let read = http::get(cluster.nodes[0].api_port, "/kv/a").expect("the node responds");
+    let tag = read.header("etag").expect("every read has one");
+
+    // Requests that arrive before the node is a member wait until it is one.
+    let mut joiner = Node::new("n2", cluster.directory());
+    start_node(&mut joiner, &["--join", &peer(&cluster.nodes[0])]);
+    let mut client = http::Client::new(joiner.api_port, DEADLINE);
+    let response = eventually("the new node responds", DEADLINE, || {
+        match client.put_with("/kv/a", ("If-None-Match", tag), b"2") {
+            Ok(response) if response.status != 503 => Ok(response),
+            failed => Err(format!("{failed:?}")),
+        }
+    });
+    assert_eq!(response.status, 412, "the key has the tag {tag}: {}", response.text());
+    assert_eq!(response.header("etag"), Some(tag));
+}
+
 /// Writes until the test ends, retrying each failed write once. Returns the writes that failed twice.
 fn write_until_stopped(ports: &[u16], number: u64, stop: &AtomicBool, written: &AtomicU64) -> Vec<String> {
     let mut clients: Vec<_> = ports.iter().map(|port| kv::Client::new(*port, Duration::from_secs(10))).collect();

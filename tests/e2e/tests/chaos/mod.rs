@@ -1,11 +1,18 @@
 //! Clients write, read and delete while nodes are killed and restarted. The simulator's two checkers then verify the
-//! client history. One test injects all kinds of faults into three nodes, one kills a single node 200 times, and one
-//! adds and removes members.
+//! client history. Here, one test kills and pauses three nodes, and one kills a single node 200 times. The modules add
+//! membership changes, network partitions and the dialects.
 //!
 //! `E2E_CHAOS_SECS` sets the duration (default: 60). `E2E_CHAOS_SEED` replays a run's random choices, but not its
 //! timing.
 
+mod backup;
+mod dialect_client;
+mod dialects;
 mod members;
+mod network;
+mod padding;
+mod partitions;
+mod proxied;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,10 +30,23 @@ const CLIENTS: usize = 6;
 const KEYS: usize = 12;
 /// How many times the single node is killed.
 const RESTARTS: usize = 200;
-/// The client timeout: shorter than the node's, so that some responses arrive too late.
-const TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout is shorter than the node's, so that some responses arrive too late.
+const SMALL_VALUES: Workload = Workload { timeouts_ms: &[3000], has_large_values: false };
 /// The step limit of the linearizability search, per key.
 const STEPS_MAX: u64 = 50_000_000;
+
+#[derive(Clone, Copy)]
+struct Workload {
+    /// Each connection has one of these timeouts.
+    timeouts_ms: &'static [u64],
+    has_large_values: bool,
+}
+
+fn seeded() -> Random {
+    let seed = env_number("E2E_CHAOS_SEED", Random::any_seed);
+    println!("E2E_CHAOS_SEED={seed}");
+    Random::new(seed)
+}
 
 fn env_number(name: &str, default: impl FnOnce() -> u64) -> u64 {
     std::env::var(name).map_or_else(|_| default(), |value| value.parse().expect("a number"))
@@ -57,14 +77,15 @@ impl SharedHistory {
         recorder.invoke(client, self.now_ns(), op)
     }
 
-    fn complete(&self, index: usize, at_ns: u64, outcome: Outcome) {
-        self.recorder.lock().unwrap_or_else(PoisonError::into_inner).complete(index, at_ns, outcome);
+    fn complete(&self, index: usize, outcome: Outcome) {
+        let mut recorder = self.recorder.lock().unwrap_or_else(PoisonError::into_inner);
+        recorder.complete(index, self.now_ns(), outcome);
     }
 
     fn run(&self, client: u64, kv: &mut kv::Client, op: Op) -> Outcome {
         let index = self.invoke(client, op.clone());
         let outcome = execute(kv, &op);
-        self.complete(index, self.now_ns(), outcome.clone());
+        self.complete(index, outcome.clone());
         outcome
     }
 }
@@ -79,11 +100,11 @@ fn execute(kv: &mut kv::Client, op: &Op) -> Outcome {
     }
     let stale = op.is_stale_read();
     match op {
-        Op::Put { key, value, guard: None } => outcome(kv.put(key, value), put),
+        Op::Put { key, value, guard: None } => outcome(kv.put(key, &padding::pad(value)), put),
         Op::Put { key, value, guard: Some(Guard { condition, .. }) } => {
             let tag = condition.mod_revision.map_or("*".to_owned(), |revision| format!("\"{revision}\""));
             let header = if condition.mod_revision.is_some() { "If-Match" } else { "If-None-Match" };
-            outcome(kv.put_if(key, value, (header, &tag)), |response| match response {
+            outcome(kv.put_if(key, &padding::pad(value), (header, &tag)), |response| match response {
                 Ok(done) => put(done),
                 Err(kv::FailedCondition { revision, mod_revision }) => Outcome::Missed { revision, mod_revision },
             })
@@ -109,14 +130,17 @@ fn item(item: kv::KvItem) -> history::Item {
     history::Item {
         create_revision: Some(item.create_revision),
         version: Some(item.version),
-        ..history::Item::new(item.key, item.value, item.mod_revision)
+        ..history::Item::new(item.key, padding::unpad(&item.value), item.mod_revision)
     }
 }
 
 /// Runs one client, which stays with a node until a request fails, as real clients do.
-fn client(record: &SharedHistory, number: u64, ports: &[u16], mut random: Random) {
-    let mut at = random.below(ports.len());
-    let mut kv = kv::Client::new(ports[at], TIMEOUT);
+fn client(record: &SharedHistory, number: u64, ports: &[u16], workload: Workload, mut random: Random) {
+    let connect = |random: &mut Random| {
+        let timeout = Duration::from_millis(random.pick(workload.timeouts_ms));
+        kv::Client::new(random.pick(ports), timeout).expecting_only_outages()
+    };
+    let mut kv = connect(&mut random);
     let mut serial = 0;
     // Key → the value and revision that this client last saw.
     let mut seen = BTreeMap::new();
@@ -131,7 +155,9 @@ fn client(record: &SharedHistory, number: u64, ports: &[u16], mut random: Random
                     let (value, mod_revision) = seen.get(&key).cloned().unzip();
                     Guard { value, condition: Condition { mod_revision, is: true } }
                 });
-                Op::Put { key, value: format!("\"{number}.{serial}\""), guard }
+                let suffix =
+                    if workload.has_large_values { padding::random_suffix(&mut random) } else { String::new() };
+                Op::Put { key, value: format!("\"{number}.{serial}{suffix}\""), guard }
             }
             45..55 => Op::Delete { key, guard: None },
             55..95 => Op::Get { key, consistency, revalidates: false },
@@ -148,8 +174,7 @@ fn client(record: &SharedHistory, number: u64, ports: &[u16], mut random: Random
         }
         let failed = matches!(outcome, Outcome::NotApplied | Outcome::Unknown);
         if failed || random.below(200) == 0 {
-            at = random.below(ports.len());
-            kv = kv::Client::new(ports[at], TIMEOUT);
+            kv = connect(&mut random);
         }
         // Pause to limit the length of the history, and longer after a failure.
         e2e::pause(Duration::from_millis(if failed { 20 } else { 2 + random.number() % 6 }));
@@ -221,6 +246,17 @@ fn chaos(cluster: &mut Cluster, random: &mut Random, until: Instant) -> FaultCou
 fn under_load<T>(
     record: &SharedHistory,
     ports: &[u16],
+    workload: Workload,
+    random: &mut Random,
+    nemesis: impl FnOnce(&mut Random) -> T,
+) -> T {
+    with_clients(record, &|number, random| client(record, number, ports, workload, random), random, nemesis)
+}
+
+/// Runs `nemesis`, and `client` on several threads. A client returns when the history is stopped.
+fn with_clients<T>(
+    record: &SharedHistory,
+    client: &(dyn Fn(u64, Random) + Sync),
     random: &mut Random,
     nemesis: impl FnOnce(&mut Random) -> T,
 ) -> T {
@@ -228,7 +264,7 @@ fn under_load<T>(
         for number in 0..CLIENTS {
             let number = u64::try_from(number).expect("few");
             let random = Random::new(random.number());
-            scope.spawn(move || client(record, number, ports, random));
+            scope.spawn(move || client(number, random));
         }
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| nemesis(random)));
         record.is_stopped.store(true, Ordering::Relaxed);
@@ -237,10 +273,13 @@ fn under_load<T>(
     done.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
+fn list_all(consistency: Consistency) -> Op {
+    Op::List { prefix: String::new(), consistency, via: ListVia::Pages(None) }
+}
+
 /// Reads the final state through each node, after all other requests.
 fn read_everything<'a>(record: &SharedHistory, nodes: impl IntoIterator<Item = &'a Node>) {
-    let everything =
-        Op::List { prefix: String::new(), consistency: Consistency::Linearizable, via: ListVia::Pages(None) };
+    let everything = list_all(Consistency::Linearizable);
     for (number, node) in nodes.into_iter().enumerate() {
         let mut kv = node.client();
         let number = u64::try_from(CLIENTS + number).expect("few");
@@ -254,14 +293,12 @@ fn read_everything<'a>(record: &SharedHistory, nodes: impl IntoIterator<Item = &
 #[test]
 fn history_is_linearizable_under_faults() {
     let secs = env_number("E2E_CHAOS_SECS", || 60);
-    let seed = env_number("E2E_CHAOS_SEED", Random::any_seed);
-    println!("chaos for {secs} s from seed {seed}");
-    let mut random = Random::new(seed);
+    let mut random = seeded();
     let mut cluster = Cluster::started("chaos", 3);
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.api_port).collect();
     let record = SharedHistory::new();
 
-    let done = under_load(&record, &ports, &mut random, |random| {
+    let done = under_load(&record, &ports, SMALL_VALUES, &mut random, |random| {
         let until = Instant::now() + Duration::from_secs(secs);
         chaos(&mut cluster, random, until)
     });
@@ -284,9 +321,7 @@ fn history_is_linearizable_under_faults() {
 /// The node is killed at any moment: during a flush, a snapshot, or its own recovery.
 #[test]
 fn single_node_history_is_linearizable_across_200_kills() {
-    let seed = env_number("E2E_CHAOS_SEED", Random::any_seed);
-    println!("{RESTARTS} kills from seed {seed}");
-    let mut random = Random::new(seed);
+    let mut random = seeded();
     let mut cluster = Cluster::new("restarts", 1);
     let timing = ["--heartbeat-ms", "10", "--election-timeout-min-ms", "30", "--election-timeout-max-ms", "60"];
     cluster.flags = timing.map(str::to_owned).to_vec();
@@ -295,7 +330,7 @@ fn single_node_history_is_linearizable_across_200_kills() {
     let ports = [cluster.nodes[0].api_port];
     let record = SharedHistory::new();
     let mut done = FaultCounts::default();
-    under_load(&record, &ports, &mut random, |random| {
+    under_load(&record, &ports, SMALL_VALUES, &mut random, |random| {
         for _ in 0..RESTARTS {
             let node = &mut cluster.nodes[0];
             // One time in five, the node is killed before it is ready.
@@ -335,12 +370,13 @@ fn print_summary(history: &[Operation], done: &FaultCounts) {
     println!("{done:?}");
 }
 
+fn fail(violation: &history::Violation, history: &[Operation], directory: &TestDir) -> ! {
+    let file = directory.path().join("history.txt");
+    std::fs::write(&file, history::render(history)).expect("the test's directory is writable");
+    panic!("{}the history is in {}", violation.render(history), file.display());
+}
+
 fn check_history(history: &[Operation], directory: &TestDir) {
-    let fail = |violation: &history::Violation| {
-        let file = directory.path().join("history.txt");
-        std::fs::write(&file, history::render(history)).expect("the test's directory is writable");
-        panic!("{}the history is in {}", violation.render(history), file.display());
-    };
     match revision_order::check(history, Evidence::default()) {
         Ok(summary) => println!(
             "revision order: {} acknowledged writes up to revision {}, {} unknown writes seen, {} revisions hidden",
@@ -349,12 +385,16 @@ fn check_history(history: &[Operation], directory: &TestDir) {
             summary.unknown_applied.len(),
             summary.hidden
         ),
-        Err(violation) => fail(&violation),
+        Err(violation) => fail(&violation, history, directory),
     }
+    check_linearizability(history, directory);
+}
+
+fn check_linearizability(history: &[Operation], directory: &TestDir) {
     let start = Instant::now();
     match linearizability::check(history, STEPS_MAX) {
         Verdict::Linearizable => println!("linearizable, key by key; searched for {:?}", start.elapsed()),
-        Verdict::Violation(violation) => fail(&violation),
+        Verdict::Violation(violation) => fail(&violation, history, directory),
         Verdict::Inconclusive { keys } => {
             panic!("the search reached its limit for {keys:?}: the history is not shown to be linearizable")
         }

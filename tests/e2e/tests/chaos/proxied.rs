@@ -1,10 +1,10 @@
-//! The nodes under test: three initial members, and two that may join later.
+//! A cluster whose links can be cut: three initial members, and two that may join later.
 
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use e2e::{DEADLINE, Node, Signal, TestDir, eventually, pause, quorate, run_cli};
+use e2e::{DEADLINE, Node, Signal, TestDir, eventually, pause, run_cli, start_node};
 
 use super::network::ProxyNetwork;
 
@@ -56,22 +56,16 @@ impl ProxiedCluster {
 
     /// Starts the process of a node.
     pub fn run(&mut self, index: usize) {
-        let port = |node: usize| self.network.port(node);
-        let others = |nodes: Vec<usize>| {
-            nodes.into_iter().filter(|node| *node != index).map(|node| format!("127.0.0.1:{}", port(node)))
-        };
-        let list: Vec<_> = (0..INITIAL).map(|node| format!("n{}=127.0.0.1:{}", node + 1, port(node))).collect();
-        let (flag, list) = match self.listed[index] {
-            true => ("--initial-cluster", list),
-            false => ("--join", others((0..COUNT).filter(|node| self.members[*node]).collect()).collect()),
+        let address = |node: usize| format!("127.0.0.1:{}", self.network.port(node));
+        let bootstrap = if self.listed[index] {
+            let initial: Vec<_> = (0..INITIAL).map(|node| format!("n{}={}", node + 1, address(node))).collect();
+            format!("--initial-cluster={}", initial.join(","))
+        } else {
+            let others: Vec<_> = (0..COUNT).filter(|node| self.members[*node] && *node != index).map(address).collect();
+            format!("--join={}", others.join(","))
         };
         let node = &mut self.nodes[index];
-        let mut command = quorate();
-        command.args(["--name", &node.name, "--api-addr", &format!("127.0.0.1:{}", node.api_port)]);
-        command.args(["--peer-url", &format!("127.0.0.1:{}", node.peer_port)]);
-        command.args(["--advertise-peer-url", &format!("127.0.0.1:{}", self.network.port(index))]);
-        command.arg("--data-dir").arg(&node.data_dir).args([flag, &list.join(",")]);
-        node.start(command);
+        start_node(node, &["--advertise-peer-url", &address(index), &bootstrap]);
         self.network.set_pid(index, node.process().id());
     }
 
@@ -134,14 +128,15 @@ impl ProxiedCluster {
         assert_eq!(self.nodes[index].wait_exit().code(), Some(5), "{name} was removed");
         self.network.set_pid(index, 0);
         fs::remove_dir_all(&self.nodes[index].data_dir).expect("it is not in use");
-        (self.members[index], self.listed[index]) = (false, false);
+        self.members[index] = false;
+        self.listed[index] = false;
     }
 }
 
 /// If the nodes could bypass the proxies, the partitions of the other tests would have no effect.
 #[test]
 fn isolated_node_cannot_bypass_the_proxies() {
-    let mut nodes = ProxiedCluster::start("independent-network");
+    let mut nodes = ProxiedCluster::start("proxies");
     nodes.network.isolate(0);
     eventually("n1 is not ready", DEADLINE, || match e2e::http::get(nodes.nodes[0].api_port, "/readyz")?.status {
         503 => Ok(()),

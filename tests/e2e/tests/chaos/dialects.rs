@@ -1,19 +1,14 @@
 //! A cluster in which each node speaks a different dialect, while nodes are killed.
 
 use std::process::Command;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use e2e::{Cluster, Node, Signal, free_port, pause, quorate};
+use quorate_check::history::Operation;
 
-use super::check::check;
-use super::client::Client;
-use super::dialect_client::{DIALECTS, DialectClient};
-use super::http::Connection;
-use super::random::{self, Rng};
-use super::seed;
+use super::dialect_client::{self, DIALECTS, HRAFTD, RAFTEXAMPLE};
+use super::{SharedHistory, check_linearizability, read_everything, seeded, with_clients};
 
-const CLIENTS: u64 = 8;
 const TIME: Duration = Duration::from_secs(8);
 
 /// The command that runs a member with the flags of another system.
@@ -24,11 +19,11 @@ fn command(cluster: &Cluster, index: usize, port: u16) -> Command {
     command.args(["--dialect", DIALECTS[index], "--api-addr", &format!("127.0.0.1:{}", node.api_port)]);
     command.current_dir(cluster.directory().path());
     match index {
-        0 => {
+        RAFTEXAMPLE => {
             let peers = peers(|node| format!("http://127.0.0.1:{}", node.peer_port));
             command.args(["--id", "1", "--cluster", &peers, "--port", &port.to_string()]);
         }
-        1 => {
+        HRAFTD => {
             command.args(["-id", &node.name, "-haddr", &format!("127.0.0.1:{port}")]);
             command.args(["-raddr", &format!("127.0.0.1:{}", node.peer_port)]).arg(&node.data_dir);
         }
@@ -44,8 +39,7 @@ fn command(cluster: &Cluster, index: usize, port: u16) -> Command {
 
 #[test]
 fn dialect_responses_are_consistent_while_nodes_are_killed() {
-    let seed = seed();
-    let mut cluster = Cluster::new("independent-dialects", 3);
+    let mut cluster = Cluster::new("chaos-dialects", 3);
     // raftexample's data directory.
     cluster.nodes[0].data_dir = cluster.directory().path().join("raftexample-1");
     (0..3).for_each(|index| cluster.start(index));
@@ -58,50 +52,32 @@ fn dialect_responses_are_consistent_while_nodes_are_killed() {
     }
     cluster.nodes.iter_mut().for_each(Node::wait_ready);
 
-    let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.api_port).collect();
-    let clock = Instant::now();
-    // `POST` sends its keys in JSON, so they must be UTF-8.
-    let keys: Vec<_> = random::keys().into_iter().filter(|key| std::str::from_utf8(key).is_ok()).collect();
-    let client = |number: u64| DialectClient {
-        name: number.to_string(),
-        clock,
-        rng: Rng::new(seed, number),
-        keys: keys.clone(),
-        dialects: dialect_ports.iter().copied().map(Connection::new).collect(),
-        nodes: ports.iter().copied().map(Connection::new).collect(),
-        history: Vec::new(),
-    };
-    let mut history: Vec<_> = thread::scope(|scope| {
-        let clients: Vec<_> = (1..=CLIENTS)
-            .map(|number| {
-                let mut client = client(number);
-                scope.spawn(move || {
-                    while clock.elapsed() < TIME {
-                        client.step();
-                    }
-                    client.history
-                })
-            })
-            .collect();
-        let mut rng = Rng::new(seed, 0);
+    let record = SharedHistory::new();
+    let client = |number, random| dialect_client::run(&record, number, &dialect_ports, random);
+    with_clients(&record, &client, &mut seeded(), |random| {
+        let clock = Instant::now();
         while clock.elapsed() < TIME {
-            pause(Duration::from_millis(rng.below(1000)));
-            let killed = if rng.one_in(4) { vec![0, 1, 2] } else { vec![*rng.pick(&[0, 1, 2])] };
+            pause(Duration::from_millis(random.number() % 1000));
+            let killed = if random.one_in(4) { vec![0, 1, 2] } else { vec![random.below(3)] };
             killed.iter().for_each(|index| cluster.nodes[*index].kill());
-            pause(Duration::from_millis(rng.below(500)));
+            pause(Duration::from_millis(random.number() % 500));
             for index in killed {
                 let command = command(&cluster, index, dialect_ports[index]);
                 cluster.nodes[index].start(command);
             }
             cluster.nodes.iter_mut().for_each(Node::wait_ready);
         }
-        clients.into_iter().flat_map(|client| client.join().expect("it does not panic")).collect()
     });
-    let mut last = Client::new("last".to_owned(), clock, Rng::new(seed, CLIENTS + 1), keys.clone(), &ports);
-    (0..3).for_each(|node| last.list(node, &Vec::new(), None, false));
-    assert_eq!(last.history.iter().filter(|one| one.view.is_some()).count(), 3, "every node is ready");
-    history.extend(last.history);
-    let summary = check(&history).unwrap_or_else(|violation| panic!("INDEPENDENT_SEED={seed}: {violation}"));
-    println!("{} requests: {summary:?}", history.len());
-    assert!(summary.revisions > 100, "{summary:?}");
+    read_everything(&record, &cluster.nodes);
+    let history = record.finish();
+    check_linearizability(&history, cluster.directory());
+
+    // Each write that took effect did so once, so the final revision is their number.
+    let count = |is: fn(&Operation) -> bool| history.iter().filter(|operation| is(operation)).count() as u64;
+    let acknowledged = count(|operation| operation.written_revision().is_some());
+    let unknown = count(Operation::is_unknown_write);
+    let revision = cluster.list(0).revision;
+    println!("{acknowledged} acknowledged and {unknown} unknown writes, revision {revision}");
+    assert!((acknowledged..=acknowledged + unknown).contains(&revision));
+    assert!(revision > 100, "the run is vacuous");
 }
