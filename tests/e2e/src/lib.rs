@@ -24,6 +24,7 @@ mod skip;
 mod slow_disk;
 mod small_disk;
 mod strace;
+mod throttle;
 mod walkthrough;
 
 pub use admin::{cli_ok, run_cli, start_node, wait_voters};
@@ -39,4 +40,5 @@ pub use skip::skip;
 pub use slow_disk::SlowDisk;
 pub use small_disk::{FileSystem, SmallDisk};
 pub use strace::can_trace;
+pub use throttle::Throttle;
 pub use walkthrough::Walkthrough;

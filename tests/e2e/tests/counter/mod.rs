@@ -13,7 +13,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use e2e::kv::{self, KvItem, KvOutcome};
-use e2e::{Cluster, DEADLINE, Random, eventually};
+use e2e::{Cluster, DEADLINE, Random, Throttle, eventually};
 use serde_json::{Value, json};
 
 const CLIENTS: usize = 16;
@@ -50,13 +50,14 @@ fn parsed(item: &KvItem) -> Value {
 }
 
 /// Increments the counter until the test ends and the client's last step is known to be in the document.
-fn count(client: usize, ports: &[u16], stop: &AtomicBool, mut random: Random) -> ClientCounts {
+fn count(client: usize, ports: &[u16], stop: &AtomicBool, throttle: &Throttle, mut random: Random) -> ClientCounts {
     let name = client.to_string();
     let mut done = ClientCounts::default();
     let mut api = kv::Client::new(ports[client % ports.len()], TIMEOUT);
     let deadline = Instant::now() + DURATION + DEADLINE;
     loop {
         assert!(Instant::now() < deadline, "client {client} gets no response");
+        throttle.pace();
         let response = match api.get("counter", false) {
             KvOutcome::Done(read) => {
                 let counter = read.found.as_ref().map(parsed);
@@ -87,16 +88,16 @@ fn count(client: usize, ports: &[u16], stop: &AtomicBool, mut random: Random) ->
 }
 
 /// Repeatedly kills and restarts one node or all nodes.
-fn kill_some(cluster: &mut Cluster, random: &mut Random) -> usize {
+fn kill_some(cluster: &mut Cluster, throttle: &Throttle, random: &mut Random) -> usize {
     let (until, mut kills) = (Instant::now() + DURATION, 0);
     while Instant::now() < until {
-        e2e::pause(Duration::from_millis(200 + random.number() % 1000));
+        e2e::pause(Duration::from_millis(random.number() % 1000));
         let victims = match (random.below(8), cluster.leader()) {
             (0, _) => (0..cluster.nodes.len()).collect(),
             (1..4, Ok(leader)) => vec![leader],
             _ => vec![random.below(cluster.nodes.len())],
         };
-        victims.iter().for_each(|victim| cluster.nodes[*victim].kill());
+        throttle.under_full_load(|| victims.iter().for_each(|victim| cluster.nodes[*victim].kill()));
         e2e::pause(Duration::from_millis(random.number() % 500));
         victims.iter().for_each(|victim| cluster.start(*victim));
         kills += victims.len();
@@ -112,13 +113,15 @@ fn cas_counter_is_exact_while_nodes_are_killed() {
     let mut cluster = Cluster::started("counter", 3);
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.api_port).collect();
     let stop = AtomicBool::new(false);
+    let throttle = &Throttle::default();
     let (kills, counts) = thread::scope(|scope| {
         let start = |client| {
             let (random, ports, stop) = (Random::new(random.number()), &ports, &stop);
-            scope.spawn(move || count(client, ports, stop, random))
+            scope.spawn(move || count(client, ports, stop, throttle, random))
         };
         let clients: Vec<_> = (0..CLIENTS).map(start).collect();
-        let kills = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| kill_some(&mut cluster, &mut random)));
+        let kills =
+            std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| kill_some(&mut cluster, throttle, &mut random)));
         stop.store(true, Ordering::Relaxed);
         let counts: Vec<ClientCounts> = clients.into_iter().map(|client| client.join().expect("it counts")).collect();
         (kills.expect("nodes start again"), counts)

@@ -11,9 +11,16 @@ const ROUNDS_MAX: u32 = 8;
 const STEPS_MIN: u64 = 30;
 
 /// Returns the number of acknowledged increments and of replayed responses.
-fn increment(name: usize, mut client: Client, stop: &AtomicBool, all_steps: &AtomicU64) -> (u64, u64) {
+fn increment(
+    name: usize,
+    mut client: Client,
+    stop: &AtomicBool,
+    throttle: &Throttle,
+    all_steps: &AtomicU64,
+) -> (u64, u64) {
     let (mut steps, mut value, mut revision) = (0, 0, json!(0));
     for attempt in (0_u64..).take_while(|_| !stop.load(Ordering::Relaxed)) {
+        throttle.pace();
         let swap = json!({
             "if": [{ "key": "count", "mod_revision": revision }],
             "then": [
@@ -63,15 +70,16 @@ fn retried_txns_are_applied_and_watched_once_while_nodes_are_killed() {
     let mut cluster = Cluster::started("retries", 3);
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.api_port).collect();
     let (stop, all_steps) = (AtomicBool::new(false), AtomicU64::new(0));
+    let throttle = &Throttle::default();
     let (kills, counts, (seen, connections)) = thread::scope(|scope| {
         let start = |name| {
             let (client, stop, all_steps) = (Client::new(&random.shuffled(ports.clone())), &stop, &all_steps);
-            scope.spawn(move || increment(name, client, stop, all_steps))
+            scope.spawn(move || increment(name, client, stop, throttle, all_steps))
         };
         let clients: Vec<_> = (0..CLIENTS).map(start).collect();
         let watch = scope.spawn(|| watch_events(&ports, Random::new(!seed)));
         let rounds = (0..ROUNDS_MAX).take_while(|round| *round == 0 || all_steps.load(Ordering::Relaxed) < STEPS_MIN);
-        let kill = || rounds.map(|_| kill_some(&mut cluster, &mut random)).sum::<usize>();
+        let kill = || rounds.map(|_| kill_some(&mut cluster, throttle, &mut random)).sum::<usize>();
         let kills = std::panic::catch_unwind(std::panic::AssertUnwindSafe(kill));
         stop.store(true, Ordering::Relaxed);
         let counts: Vec<_> = clients.into_iter().map(|client| client.join().expect("it counts")).collect();
