@@ -1,7 +1,7 @@
 //! A cluster in which each node speaks a different dialect, while nodes are killed.
 
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use e2e::{Cluster, Node, Signal, free_port, pause, quorate};
 use quorate_check::history::Operation;
@@ -55,8 +55,7 @@ fn dialect_responses_are_consistent_while_nodes_are_killed() {
     let record = SharedHistory::new();
     let client = |number, random| dialect_client::run(&record, number, &dialect_ports, random);
     with_clients(&record, &client, &mut seeded(), |random| {
-        let clock = Instant::now();
-        while clock.elapsed() < TIME {
+        while record.continues(TIME) {
             pause(Duration::from_millis(random.number() % 1000));
             let killed = if random.one_in(4) { vec![0, 1, 2] } else { vec![random.below(3)] };
             killed.iter().for_each(|index| cluster.nodes[*index].kill());

@@ -28,6 +28,7 @@ use quorate_check::revision_order::{self, Evidence};
 
 const CLIENTS: usize = 6;
 const KEYS: usize = 12;
+const WRITES_MIN: usize = 300;
 /// How many times the single node is killed.
 const RESTARTS: usize = 200;
 /// The timeout is shorter than the node's, so that some responses arrive too late.
@@ -66,6 +67,14 @@ impl SharedHistory {
 
     fn finish(self) -> Vec<Operation> {
         self.recorder.into_inner().unwrap_or_else(PoisonError::into_inner).finish()
+    }
+
+    /// Whether a run of this length goes on. On a busy machine it is extended until it has enough writes.
+    fn continues(&self, time: Duration) -> bool {
+        let recorder = self.recorder.lock().unwrap_or_else(PoisonError::into_inner);
+        let writes = recorder.operations().iter().filter_map(Operation::written_revision).count();
+        let limit = if writes < WRITES_MIN { time + 2 * DEADLINE } else { time };
+        self.start.elapsed() < limit
     }
 
     fn now_ns(&self) -> u64 {

@@ -1,6 +1,6 @@
 //! Network partitions that overlap with crashes, and membership changes and backups in between.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use e2e::{DEADLINE, Node, Random, Signal, eventually, pause};
 use quorate_check::history::Consistency;
@@ -67,10 +67,9 @@ fn inject_faults(
     record: &SharedHistory,
     time: Duration,
 ) -> Vec<Backup> {
-    let clock = Instant::now();
     let mut backups = Vec::new();
-    while clock.elapsed() < time {
-        let at = clock.elapsed().as_millis();
+    while record.continues(time) {
+        let at = record.start.elapsed().as_millis();
         // Each round has one or two faults, so that the second hits a degraded cluster.
         let targets_leader = random.one_in(2);
         let leader = nodes.leader().filter(|_| targets_leader);
