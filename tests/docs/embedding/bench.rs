@@ -29,13 +29,15 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 /// Returns the requests per second, and the 99th percentile of their latency in milliseconds.
 async fn load(State(store): State<Store>, Path((load, clients)): Path<(String, u64)>) -> String {
-    let (from, mut tasks) = (Instant::now() + WARM_UP, JoinSet::new());
+    let from = Instant::now() + WARM_UP;
+    let mut tasks = JoinSet::new();
     for client in 0..clients {
         tasks.spawn(run_client(store.clone(), client, load == "put", from));
     }
     let mut latencies = Vec::from_iter(tasks.join_all().await.into_iter().flat_map(|it| it.expect("no request fails")));
     latencies.sort_unstable();
-    let (rate, p99) = (latencies.len() as f64 / DURATION.as_secs_f64(), latencies[latencies.len() * 99 / 100]);
+    let rate = latencies.len() as f64 / DURATION.as_secs_f64();
+    let p99 = latencies[latencies.len() * 99 / 100];
     format!("{rate:.0} {:.2}", p99.as_secs_f64() * 1e3)
 }
 
@@ -44,10 +46,13 @@ async fn run_client(store: Store, client: u64, puts: bool, from: Instant) -> Res
     store.put(client.to_be_bytes(), &VALUE).await?;
     for round in 0.. {
         let sent = Instant::now();
-        match puts {
-            _ if sent >= from + DURATION => break,
-            true => _ = store.put(((client * 4_099 + round * 7_919) % PUT_KEYS).to_be_bytes(), &VALUE).await?,
-            false => assert!(store.get(client.to_be_bytes()).await?.is_some_and(|it| it.value.len() == VALUE.len())),
+        if sent >= from + DURATION {
+            break;
+        }
+        if puts {
+            store.put(((client * 4_099 + round * 7_919) % PUT_KEYS).to_be_bytes(), &VALUE).await?;
+        } else {
+            assert!(store.get(client.to_be_bytes()).await?.is_some_and(|it| it.value.len() == VALUE.len()));
         }
         latencies.extend((sent >= from).then(|| sent.elapsed()));
     }
@@ -56,7 +61,8 @@ async fn run_client(store: Store, client: u64, puts: bool, from: Instant) -> Res
 
 /// Times the features of the handle on a million keys.
 async fn million(store: Store) -> Result<String, Error> {
-    let (mut report, mut started) = (String::new(), Instant::now());
+    let mut report = String::new();
+    let mut started = Instant::now();
     let mut lap = |what: &str| {
         _ = writeln!(report, "{what}: {:.3} s", started.elapsed().as_secs_f64());
         started = Instant::now();
@@ -67,7 +73,8 @@ async fn million(store: Store) -> Result<String, Error> {
         assert!(store.txn(puts.fold(Txn::new(), Txn::then)).await?.succeeded);
     }
     lap("write a million keys, 100 in each transaction");
-    let (mut scan, mut count) = (store.scan("m/").await?, 0);
+    let mut scan = store.scan("m/").await?;
+    let mut count = 0;
     while scan.next_entry().await?.is_some() {
         count += 1;
     }

@@ -47,9 +47,10 @@ pub fn wait_voters(node: &Node, names: &[&str]) -> NodesResponse {
         seen.sort_unstable();
         let health = http::get(node.api_port, "/cluster/health")?;
         let is_joint = health.text().contains("A change of the voters is in progress");
-        match !is_joint && seen.into_iter().eq(names.iter().map(|name| (*name, true))) {
-            true => Ok(nodes),
-            false => Err(format!("{nodes:?}")),
+        if !is_joint && seen.into_iter().eq(names.iter().map(|name| (*name, true))) {
+            Ok(nodes)
+        } else {
+            Err(format!("{nodes:?}"))
         }
     })
 }

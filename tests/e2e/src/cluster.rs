@@ -181,7 +181,9 @@ impl Cluster {
     /// Starts a cluster of `size` nodes and waits for a leader.
     pub fn started(test: &str, size: usize) -> Self {
         let mut cluster = Self::new(test, size);
-        (0..size).for_each(|index| cluster.start(index));
+        for index in 0..size {
+            cluster.start(index);
+        }
         cluster.wait_leader();
         cluster
     }

@@ -73,7 +73,9 @@ impl Client {
 
     /// Opens a stream for a method such as `KV/Put`, with `metadata_bytes` of metadata. Returns the stream id.
     pub fn open(&mut self, method: &str, metadata_bytes: usize) -> u32 {
-        let (id, path, metadata) = (self.next_id, format!("/etcdserverpb.{method}"), "m".repeat(metadata_bytes));
+        let id = self.next_id;
+        let path = format!("/etcdserverpb.{method}");
+        let metadata = "m".repeat(metadata_bytes);
         self.next_id += 2;
         let pseudo = [(":method", "POST"), (":scheme", "http"), (":authority", "localhost"), (":path", &path)];
         let headers = pseudo.into_iter().chain([("content-type", "application/grpc"), ("note", &metadata)]);
@@ -172,7 +174,10 @@ fn read_frames(mut reader: impl Read, socket: &Mutex<TcpStream>, state: &Mutex<C
     loop {
         let mut head = [0; 9];
         reader.read_exact(&mut head)?;
-        let (mut payload, kind, flags, id) = (vec![0; number(&head[..3])], head[3], head[4], number(&head[5..]));
+        let mut payload = vec![0; number(&head[..3])];
+        let kind = head[3];
+        let flags = head[4];
+        let id = number(&head[5..]);
         reader.read_exact(&mut payload)?;
         match kind {
             SETTINGS if flags != ACK => write(socket, SETTINGS, ACK, 0, &[]),

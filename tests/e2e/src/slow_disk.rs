@@ -21,9 +21,10 @@ pub struct SlowDisk {
 /// Runs a command. Returns stdout, or stderr as the error.
 fn run(line: &[&str]) -> Result<String, String> {
     let output = Command::new(line[0]).args(&line[1..]).output().map_err(|error| format!("{}: {error}", line[0]))?;
-    match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
-        false => Err(format!("{}: {}", line[0], String::from_utf8_lossy(&output.stderr).trim())),
+    if output.status.success() {
+        Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    } else {
+        Err(format!("{}: {}", line[0], String::from_utf8_lossy(&output.stderr).trim()))
     }
 }
 
@@ -42,7 +43,8 @@ impl SlowDisk {
 
     fn try_mount(path: &Path, mib: u64, mib_per_s: u64) -> Result<Self, String> {
         fs::create_dir_all(path).expect("the test's directory is writable");
-        let (image, at) = (path.with_extension("img"), path.display().to_string());
+        let image = path.with_extension("img");
+        let at = path.display().to_string();
         let sized = fs::File::create(&image).and_then(|file| file.set_len(mib << 20));
         sized.expect("the test's directory is writable");
         let device = run(&["losetup", "--find", "--show", &image.display().to_string()])?;

@@ -101,9 +101,10 @@ impl Walkthrough {
     pub fn curl_until(&self, line: &str, status: u16, body: &str) {
         eventually(line, DEADLINE, || {
             let response = self.curl(line);
-            match (response.status, response.text().trim_end()) == (status, body) {
-                true => Ok(()),
-                false => Err(format!("{} {}", response.status, response.text())),
+            if (response.status, response.text().trim_end()) == (status, body) {
+                Ok(())
+            } else {
+                Err(format!("{} {}", response.status, response.text()))
             }
         });
     }
@@ -138,7 +139,9 @@ impl Curl {
         let words = words(line);
         let mut words = words.iter().map(String::as_str);
         assert_eq!(words.next(), Some("curl"), "{line}");
-        let (mut method, mut url, mut body) = (None, None, None);
+        let mut method = None;
+        let mut url = None;
+        let mut body = None;
         while let Some(word) = words.next() {
             match word {
                 // There are no redirects to follow, and nothing is printed.

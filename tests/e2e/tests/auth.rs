@@ -54,12 +54,20 @@ fn bearer(cluster: &Cluster, index: usize, password: &str) -> String {
 #[test]
 fn root_authenticates_at_bootstrap_without_quorum_and_after_a_reset() {
     let mut cluster = Cluster::new("users", 3);
-    (0..3).for_each(|index| start(&mut cluster, index, FIRST, &[]));
-    (0..3).for_each(|index| assert_eq!(send(&cluster, index, "", "PUT /kv/a", "0").status, 401));
+    for index in 0..3 {
+        start(&mut cluster, index, FIRST, &[]);
+    }
+    for index in 0..3 {
+        assert_eq!(send(&cluster, index, "", "PUT /kv/a", "0").status, 401);
+    }
     let token = bearer(&cluster, 0, FIRST);
-    (0..3).for_each(|index| assert_eq!(send(&cluster, index, &token, "PUT /kv/a", "1").status, 200));
+    for index in 0..3 {
+        assert_eq!(send(&cluster, index, &token, "PUT /kv/a", "1").status, 200);
+    }
 
-    cluster.nodes.iter_mut().for_each(e2e::Node::kill);
+    for node in &mut cluster.nodes {
+        node.kill();
+    }
     start(&mut cluster, 0, SECOND, &[]);
     assert_eq!(send(&cluster, 0, &basic(FIRST), "GET /cluster/health", "").json()["verdict"], "down");
     assert_eq!(send(&cluster, 0, "", "GET /cluster/snapshot?consistency=stale", "").status, 401);
@@ -90,7 +98,9 @@ fn node_that_missed_auth_enable_leaks_no_peer_data_to_anonymous_clients() {
     }
     assert_eq!(send(&cluster, 0, &basic(FIRST), "GET /cluster/clients", "").json()["missing"], json!(["n3"]));
     // Only n2 has the whole log, and its long timeouts keep it from becoming leader.
-    cluster.nodes.iter_mut().take(2).for_each(|node| assert!(node.stop(Signal::TERM).success()));
+    for node in cluster.nodes.iter_mut().take(2) {
+        assert!(node.stop(Signal::TERM).success());
+    }
     let mut follower = cluster.command(1);
     follower.args(["--election-timeout-min-ms=50000", "--election-timeout-max-ms=75000"]);
     cluster.nodes[1].start(follower);

@@ -54,7 +54,9 @@ impl Load {
 fn miss_and_catch_up(test: &str, flags: &[&str], load: &Load) -> u64 {
     let mut cluster = Cluster::new(test, 3);
     cluster.flags = flags.iter().map(|&flag| flag.to_owned()).collect();
-    (0..3).for_each(|index| cluster.start(index));
+    for index in 0..3 {
+        cluster.start(index);
+    }
     cluster.wait_leader();
     cluster.put(0, "first", "1");
     cluster.nodes[2].kill();
@@ -69,7 +71,9 @@ fn miss_and_catch_up(test: &str, flags: &[&str], load: &Load) -> u64 {
     cluster.start(2);
     let returned = Instant::now();
     thread::scope(|scope| {
-        let (others, next, caught_up) = (&cluster, &next, &caught_up);
+        let others = &cluster;
+        let next = &next;
+        let caught_up = &caught_up;
         scope.spawn(move || load.write(others, next, &|_| caught_up.load(Ordering::Relaxed)));
         let mut stale = cluster.nodes[2].client();
         // The member has the last number that it missed, or a later one.

@@ -77,7 +77,9 @@ fn bootstrap_and_writes_need_a_majority() {
     rejects(&cluster);
     // The two nodes wait for the third one, and then bootstrap the cluster without it.
     cluster.start(1);
-    (0..2).for_each(|index| cluster.nodes[index].wait_ready());
+    for index in 0..2 {
+        cluster.nodes[index].wait_ready();
+    }
     wait_voters(&cluster.nodes[0], &["n1", "n2"]);
     cluster.put(1, "a", "1");
     cluster.start(2);
@@ -85,7 +87,9 @@ fn bootstrap_and_writes_need_a_majority() {
     cluster.nodes[2].wait_ready();
     let leader = cluster.wait_leader();
     cluster.put(leader, "a", "2");
-    (0..3).for_each(|index| cluster.nodes[index].kill());
+    for index in 0..3 {
+        cluster.nodes[index].kill();
+    }
     cluster.start(0);
     rejects(&cluster);
     cluster.start(1);
@@ -170,7 +174,9 @@ fn full_restart_preserves_ids_and_data() {
                 cluster.nodes[index].kill();
             }
         }
-        (0..3).rev().for_each(|index| cluster.start(index));
+        for index in (0..3).rev() {
+            cluster.start(index);
+        }
         cluster.wait_leader();
         assert_eq!(same_cluster(&cluster), id);
         for (index, id) in ids.iter().enumerate() {
@@ -196,7 +202,8 @@ fn leader_backs_off_from_a_dead_follower() {
     let pid = cluster.nodes[leader].process().id();
     cluster.nodes[(leader + 1) % 3].kill();
     cluster.put(leader, "a", "1");
-    let (lines, cpu) = (cluster.nodes[leader].process().log().lines().count(), cpu_secs(pid));
+    let lines = cluster.nodes[leader].process().log().lines().count();
+    let cpu = cpu_secs(pid);
     e2e::pause(std::time::Duration::from_secs(SECS));
     let lines = cluster.nodes[leader].process().log().lines().count() - lines;
     let cpu = cpu_secs(pid) - cpu;
@@ -223,7 +230,9 @@ fn leader_transfers_leadership_on_sigterm() {
 fn memory_nodes_form_a_cluster_too() {
     let mut cluster = Cluster::new("cluster-memory", 3);
     cluster.flags = vec!["--store".to_owned(), "memory".to_owned()];
-    (0..3).for_each(|index| cluster.start(index));
+    for index in 0..3 {
+        cluster.start(index);
+    }
     let leader = cluster.wait_leader();
     cluster.put((leader + 1) % 3, "a", "1");
     assert_eq!(cluster.list((leader + 2) % 3).found.len(), 1);

@@ -12,9 +12,10 @@ use serde_json::Value;
 fn run(command: &mut Command) -> Result<String, String> {
     let output = command.stdin(Stdio::null()).output().map_err(|error| format!("{command:?}: {error}"))?;
     let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-    match output.status.success() {
-        true => Ok(text),
-        false => Err(format!("{command:?}: {text} {}", String::from_utf8_lossy(&output.stderr).trim())),
+    if output.status.success() {
+        Ok(text)
+    } else {
+        Err(format!("{command:?}: {text} {}", String::from_utf8_lossy(&output.stderr).trim()))
     }
 }
 
@@ -187,7 +188,8 @@ fn compose_cluster_survives_failover_and_partition() {
 
     // Partition: the leader is disconnected from the network, and is then reachable only from inside its container.
     let cut = project.leader(&all).unwrap_or(second);
-    let (network, container) = (format!("{}_default", project.name), project.container(cut));
+    let network = format!("{}_default", project.name);
+    let container = project.container(cut);
     run_ok(&mut docker(&["network", "disconnect", &network, &container]));
     let majority = others(cut);
     let third = project.wait_leader(&majority);
@@ -202,10 +204,10 @@ fn compose_cluster_survives_failover_and_partition() {
     run_ok(&mut docker(&["network", "connect", "--alias", &format!("n{}", cut + 1), &network, &container]));
     eventually("the node follows the new leader", DEADLINE, || {
         let listed = listed()?;
-        match listed.lines().filter(|line| line.contains(" follower ")).count() == 2 && !listed.contains("unreachable")
-        {
-            true => Ok(()),
-            false => Err(listed),
+        if listed.lines().filter(|line| line.contains(" follower ")).count() == 2 && !listed.contains("unreachable") {
+            Ok(())
+        } else {
+            Err(listed)
         }
     });
     project.wait_leader(&majority);

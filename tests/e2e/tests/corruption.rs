@@ -46,10 +46,11 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     while let Some(dir) = dirs.pop() {
         for entry in fs::read_dir(&dir).expect("readable") {
             let path = entry.expect("readable").path();
-            match path.is_dir() {
-                true => dirs.push(path),
-                false if path.ends_with("reserve") => {}
-                false => _ = found.insert(path.clone(), fs::read(&path).expect("readable")),
+            if path.is_dir() {
+                dirs.push(path)
+            } else if path.ends_with("reserve") {
+            } else {
+                _ = found.insert(path.clone(), fs::read(&path).expect("readable"));
             }
         }
     }
@@ -106,7 +107,9 @@ fn with_corruption(cluster: &Cluster, what: &str, corrupt: impl FnOnce(), parts:
     let intact = files(dir);
     corrupt();
     assert_rejected(what, cluster, parts);
-    intact.iter().for_each(|(path, bytes)| fs::write(path, bytes).expect("writable"));
+    for (path, bytes) in &intact {
+        fs::write(path, bytes).expect("writable");
+    }
 }
 
 #[test]

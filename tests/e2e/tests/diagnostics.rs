@@ -46,7 +46,9 @@ fn wait_slow(node: &Node, request: &str, part: &str) -> Value {
 fn three_nodes(test: &str) -> (Cluster, [usize; 3]) {
     let mut cluster = Cluster::new(test, 3);
     cluster.flags = LONG_TIMEOUTS.map(String::from).into();
-    (0..3).for_each(|index| cluster.start(index));
+    for index in 0..3 {
+        cluster.start(index);
+    }
     let leader = cluster.wait_leader();
     (cluster, [0, 1, 2].map(|after| (leader + after) % 3))
 }
@@ -116,28 +118,33 @@ fn slow_request_reports_its_longest_phase() {
     assert!(grpc.call("KV/Put", &field(1, b"a")) > 0);
     let watch = grpc.start_call("Watch/Watch", &field(1, &field(1, b"a")));
 
-    let (mut socket, put) = (
-        http::connect(http::localhost(port), DEADLINE).expect("it listens"),
-        http::request("PUT", "/kv/late", Some(b"12")),
-    );
+    let mut socket = http::connect(http::localhost(port), DEADLINE).expect("it listens");
+    let put = http::request("PUT", "/kv/late", Some(b"12"));
     socket.write_all(&put[..put.len() - 1]).expect("it reads");
     pause(STALL);
     socket.write_all(b"2").expect("it reads");
     assert_eq!(http::Response::read(&mut BufReader::new(&socket)).expect("the node responds").status, 200);
     wait_slow(&cluster.nodes[second], "PUT /kv/late", "body");
 
-    [second, third].into_iter().for_each(|index| cluster.nodes[index].process().signal(Signal::STOP));
+    for index in [second, third] {
+        cluster.nodes[index].process().signal(Signal::STOP);
+    }
     let put = grpc.start_call("KV/Put", &field(1, b"left"));
     grpc.finish(put);
     socket.write_all(&http::request("GET", "/kv/a", None)).expect("it reads");
     pause(STALL);
-    [put, watch].into_iter().for_each(|call| grpc.cancel(call));
+    for call in [put, watch] {
+        grpc.cancel(call);
+    }
     let left = wait_slow(&cluster.nodes[leader], "left", "quorum");
     assert!(left["request"] == "POST /etcdserverpb.KV/Put" && left["abandoned"] == true, "{left}");
-    [second, third].into_iter().for_each(|index| cluster.nodes[index].process().signal(Signal::CONT));
+    for index in [second, third] {
+        cluster.nodes[index].process().signal(Signal::CONT);
+    }
     wait_slow(&cluster.nodes[third], "GET /kv/a", "read_index");
 
-    let (first, leader) = (leader, cluster.wait_leader());
+    let first = leader;
+    let leader = cluster.wait_leader();
     let (_, text, _) = run_cli(&cluster.nodes[first], "slow --limit 100");
     assert!(
         text.contains("KV/Put, key left\n") && text.contains("client gave up") && !text.contains("Watch"),

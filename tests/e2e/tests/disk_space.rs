@@ -35,7 +35,8 @@ fn wait_for_sizes(node: &Node, expected: [u64; 3]) {
 fn wait_for_sizes_in(node: &Node, expected: [RangeInclusive<u64>; 3]) {
     eventually(&format!("the sizes are {expected:?}"), 3 * DEADLINE, || {
         let files = fs::read_dir(node.data_dir.join("store")).expect("a store").flatten();
-        let (bytes, status) = (files.filter_map(|file| Some(file.metadata().ok()?.len())).sum(), status(node));
+        let bytes = files.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
+        let status = status(node);
         let sizes = [bytes, number(&status["dbSize"]), number(&status["dbSizeInUse"])].map(|bytes| bytes / MB);
         let is_near = sizes.iter().zip(&expected).all(|(size, range)| range.contains(size));
         is_near.then_some(()).ok_or(format!("{sizes:?}"))
@@ -46,12 +47,17 @@ fn wait_for_sizes_in(node: &Node, expected: [RangeInclusive<u64>; 3]) {
 /// the history.
 fn with_garbage(test: &str, values: u64) -> Cluster {
     let cluster = Cluster::started(test, 1);
-    let (node, value) = (&cluster.nodes[0], format!("\"{}\"", "x".repeat(MB as usize)));
-    (0..values).for_each(|key| _ = cluster.put(0, &format!("k{key:03}"), &value));
+    let node = &cluster.nodes[0];
+    let value = format!("\"{}\"", "x".repeat(MB as usize));
+    for key in 0..values {
+        cluster.put(0, &format!("k{key:03}"), &value);
+    }
     defragment(node);
     wait_for_sizes(node, [values; 3]);
     call(node, "PUT", "/cluster/history", &json!({"keep_seconds": 0}));
-    (0..values).filter(|key| key % 10 > 0).for_each(|key| _ = cluster.put(0, &format!("k{key:03}"), "0"));
+    for key in (0..values).filter(|key| key % 10 > 0) {
+        cluster.put(0, &format!("k{key:03}"), "0");
+    }
     // A compaction keeps the value that its own revision replaced.
     cluster.put(0, "last", "0");
     call(node, "POST", "/v3/kv/compaction", &json!({"revision": status(node)["header"]["revision"]}));

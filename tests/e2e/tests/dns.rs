@@ -99,7 +99,9 @@ fn dead_first_name_server_only_delays_startup() {
         let Some(command) = with_files(&command, &files) else { return };
         cluster.nodes[index].start(command);
     }
-    cluster.nodes.iter_mut().for_each(Node::wait_ready);
+    for node in &mut cluster.nodes {
+        node.wait_ready();
+    }
     assert!(started.elapsed() > Duration::from_secs(4), "the dead server was asked first");
     cluster.put(0, "a", "1");
     drop(dead);

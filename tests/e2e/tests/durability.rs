@@ -63,7 +63,8 @@ fn parse(trace: &str) -> Vec<Syscall> {
             // strace writes this line when the call returns.
             calls.push(Syscall { start, end: time, name, rest: first + rest });
         } else if let Some((name, rest)) = text.split_once('(') {
-            let (name, rest) = (name.to_owned(), rest.to_owned());
+            let name = name.to_owned();
+            let rest = rest.to_owned();
             if let Some(first) = rest.strip_suffix("<unfinished ...>") {
                 unfinished.insert(thread, (time, name, first.to_owned()));
             } else {
@@ -147,7 +148,9 @@ fn assert_durable_before_ack(test: &str, size: usize, via_leader: bool, copies_m
     // Traced nodes are slow. Longer timeouts avoid elections.
     let timing = ["--heartbeat-ms", "500", "--election-timeout-min-ms", "2000", "--election-timeout-max-ms", "4000"];
     cluster.flags = timing.map(str::to_owned).to_vec();
-    (0..size).for_each(|index| start_traced(&mut cluster, index));
+    for index in 0..size {
+        start_traced(&mut cluster, index);
+    }
     let leader = cluster.wait_leader();
     let target = if via_leader { leader } else { (leader + 1) % size };
     let mut client = cluster.nodes[target].client();
@@ -157,8 +160,12 @@ fn assert_durable_before_ack(test: &str, size: usize, via_leader: bool, copies_m
         .collect();
     assert!(written.len() > WRITES / 2, "only {} of {WRITES} writes were acknowledged", written.len());
     // Stop all at once: the last of three would have no node to transfer leadership to.
-    (0..size).for_each(|index| cluster.nodes[index].process().signal(Signal::TERM));
-    (0..size).for_each(|index| assert!(cluster.nodes[index].process().wait().success()));
+    for index in 0..size {
+        cluster.nodes[index].process().signal(Signal::TERM);
+    }
+    for index in 0..size {
+        assert!(cluster.nodes[index].process().wait().success());
+    }
     let traces: Vec<Vec<Syscall>> = (0..size).map(|index| read_trace(&trace_file(&cluster, index))).collect();
 
     let mut slack = Vec::new();

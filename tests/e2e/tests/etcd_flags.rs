@@ -31,7 +31,8 @@ fn wait_log(node: &Process, words: &str) {
 
 #[test]
 fn readiness_is_reported_to_systemd_and_the_log() {
-    let (directory, client) = (TestDir::new("etcd-unit"), free_port());
+    let directory = TestDir::new("etcd-unit");
+    let client = free_port();
     // The path of a socket must be short.
     let short = tempfile::tempdir().expect("a directory");
     let socket = short.path().join("notify");
@@ -132,7 +133,8 @@ fn restarted_member_logs_either_a_peer_connection_or_its_removal() {
     const CONNECTED: &str = "established TCP streaming connection with remote peer";
     const REMOVED: &str = "the member has been permanently removed from the cluster";
     let directory = TestDir::new("etcd-restart");
-    let (names, [clients, peers]) = (["a", "b", "c"], [(); 2].map(|()| [(); 3].map(|()| free_port())));
+    let names = ["a", "b", "c"];
+    let [clients, peers] = [(); 2].map(|()| [(); 3].map(|()| free_port()));
     let initial = [0, 1, 2].map(|at| format!("{}={}", names[at], urls(&peers[at..=at]))).join(",");
     let start = |at: usize, log: &str| {
         let mut command = etcd(&directory, names[at], &clients[at..=at], &peers[at..=at]);
@@ -140,7 +142,9 @@ fn restarted_member_logs_either_a_peer_connection_or_its_removal() {
         Process::start(command, &directory.path().join(log))
     };
     let mut nodes = [start(0, "a.log"), start(1, "b.log"), start(2, "c.log")];
-    nodes.iter().for_each(|node| wait_log(node, READY));
+    for node in &nodes {
+        wait_log(node, READY);
+    }
     nodes[2].kill();
     let mut member = start(2, "member.log");
     wait_log(&member, CONNECTED);
@@ -177,7 +181,8 @@ fn changed_flag_changes_a_limit_and_unchanged_flag_does_not() {
     };
     let limits = || {
         let get = |path| eventually(path, DEADLINE, || http::get(client_a, path).and_then(json_if_ok));
-        let (limits, history) = (get("/cluster/limits"), get("/cluster/history"));
+        let limits = get("/cluster/limits");
+        let history = get("/cluster/history");
         [&limits["quota_bytes"], &limits["txn_ops_max"], &history["keep_seconds"]].map(|it| it.as_u64().expect("set"))
     };
     let send = |path: &str, body: &str| {
@@ -190,9 +195,13 @@ fn changed_flag_changes_a_limit_and_unchanged_flag_does_not() {
                 .ok_or("no leader".to_owned())
         })
     };
-    let (old, raised) = ("--quota-backend-bytes=1000", "--quota-backend-bytes=9000 --auto-compaction-retention=1");
-    let (mut a, mut b) = (start("a", old), start("b", old));
-    [&a, &b].into_iter().for_each(|node| wait_log(node, READY));
+    let old = "--quota-backend-bytes=1000";
+    let raised = "--quota-backend-bytes=9000 --auto-compaction-retention=1";
+    let mut a = start("a", old);
+    let mut b = start("b", old);
+    for node in [&a, &b] {
+        wait_log(node, READY);
+    }
     send("/kv/large", &format!("\"{}\"", "x".repeat(1000)));
     assert_eq!((send("/kv/more", "1"), send("/cluster/limits", r#"{"txn_ops_max": 7}"#)), (507, 200));
 
@@ -227,7 +236,8 @@ fn unix_sockets_serve_clients_and_replace_only_stale_sockets() {
     let links = tempfile::tempdir().expect("a directory");
     let short = links.path().join("node");
     std::os::unix::fs::symlink(directory.path(), &short).expect("the path is free");
-    let (api, metrics) = (short.join("etcd.sock:0"), short.join("metrics"));
+    let api = short.join("etcd.sock:0");
+    let metrics = short.join("metrics");
     let command = |name| {
         let mut command = etcd(&directory, name, &[], &[0]);
         command.args([

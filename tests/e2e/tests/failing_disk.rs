@@ -34,7 +34,8 @@ fn write_until_it_fails(cluster: &Cluster) -> (BTreeMap<String, String>, KvOutco
     let mut client = cluster.nodes[0].client();
     let mut acknowledged = BTreeMap::new();
     for number in 0..WRITES_MAX {
-        let (key, value) = (format!("k{:03}", number % 400), format!("\"{number}\""));
+        let key = format!("k{:03}", number % 400);
+        let value = format!("\"{number}\"");
         match client.put(&key, &value) {
             KvOutcome::Done(_) => _ = acknowledged.insert(key, value),
             failed => return (acknowledged, failed),
@@ -126,7 +127,9 @@ fn cluster_survives_the_disk_failure_of_one_node() {
     }
     let mut cluster = Cluster::new("eio-cluster", 3);
     start_failing(&mut cluster, 2, "fdatasync", "EIO");
-    (0..2).for_each(|index| cluster.start(index));
+    for index in 0..2 {
+        cluster.start(index);
+    }
     cluster.wait_leader();
     let mut numbers = 1..;
     let mut write = |cluster: &Cluster| {

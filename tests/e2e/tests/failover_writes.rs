@@ -29,14 +29,16 @@ fn every_write_through_another_node_succeeds_once_when_the_leader_dies_or_hangs(
     let mut cluster = Cluster::started("failover-writes", 3);
     let throttle = &Throttle::default();
     for round in 0..ROUNDS {
-        let (leader, stop) = (cluster.wait_leader(), AtomicBool::new(false));
+        let leader = cluster.wait_leader();
+        let stop = AtomicBool::new(false);
         let hangs = round % 2 == 0;
         let others = cluster.nodes.iter().enumerate().filter(|(index, _)| *index != leader);
         let ports: Vec<u16> = others.map(|(_, node)| node.api_port).collect();
         let writes: u64 = thread::scope(|scope| {
             let clients = ports.iter().flat_map(|port| (0..CLIENTS).map(move |client| (*port, client)));
             let clients = clients.map(|(port, client)| {
-                let (key, stop) = (format!("{round}-{port}-{client}"), &stop);
+                let key = format!("{round}-{port}-{client}");
+                let stop = &stop;
                 scope.spawn(move || write(port, &key, stop, throttle))
             });
             let clients: Vec<_> = clients.collect();
@@ -53,9 +55,6 @@ fn every_write_through_another_node_succeeds_once_when_the_leader_dies_or_hangs(
             clients.into_iter().map(|client| client.join().expect("all its writes succeed")).sum()
         });
         println!("{writes} writes while {} {}", cluster.nodes[leader].name, if hangs { "hung" } else { "died" });
-        match hangs {
-            true => cluster.nodes[leader].process().signal(Signal::CONT),
-            false => cluster.start(leader),
-        }
+        if hangs { cluster.nodes[leader].process().signal(Signal::CONT) } else { cluster.start(leader) }
     }
 }

@@ -10,7 +10,9 @@ fn survivor_of_quorum_loss_serves_only_when_forced() {
     let survivor = cluster.wait_leader();
     cluster.put(survivor, "a", "1");
     let old = cluster.nodes[survivor].nodes().expect("it serves").cluster_id;
-    (0..3).for_each(|index| cluster.nodes[index].kill());
+    for index in 0..3 {
+        cluster.nodes[index].kill();
+    }
     let [gone, other] = [(survivor + 1) % 3, (survivor + 2) % 3];
 
     // Without the flag the node serves nothing, and reports why. With a wrong data directory it does not start.
@@ -80,20 +82,24 @@ fn survivor_of_quorum_loss_serves_only_when_forced() {
 fn in_memory_node_without_quorum_serves_a_stale_backup() {
     let mut cluster = Cluster::new("force-memory", 3);
     cluster.flags = ["--store", "memory"].map(str::to_owned).to_vec();
-    (0..3).for_each(|index| cluster.start(index));
+    for index in 0..3 {
+        cluster.start(index);
+    }
     let survivor = cluster.wait_leader();
     cluster.put(survivor, "a", "1");
     for index in (0..3).filter(|index| *index != survivor) {
         cluster.nodes[index].kill();
     }
     let api = format!("127.0.0.1:{}", cluster.nodes[survivor].api_port);
-    let (file, data) = (cluster.directory().path().join("backup"), cluster.directory().path().join("restored"));
+    let file = cluster.directory().path().join("backup");
+    let data = cluster.directory().path().join("restored");
     let run = |words: &[&str]| {
         let mut command = quorate();
         command.args(words);
         output(command)
     };
-    let (file, data) = (file.to_str().expect("UTF-8"), data.to_str().expect("UTF-8"));
+    let file = file.to_str().expect("UTF-8");
+    let data = data.to_str().expect("UTF-8");
     let rejected = run(&["backup", file, "--api", &api]);
     assert_eq!(rejected.status.code(), Some(1), "{rejected:?}");
     assert_eq!(run(&["backup", file, "--api", &api, "--stale"]).status.code(), Some(0));

@@ -92,7 +92,8 @@ fn check_single_node(test: &str, kind: FileSystem, mib: u64, left: u64) {
     cluster.wait_leader();
     let mut acknowledged = BTreeMap::new();
     for number in 0..20 {
-        let (key, value) = (format!("k{number}"), number.to_string());
+        let key = format!("k{number}");
+        let value = number.to_string();
         cluster.put(0, &key, &value);
         acknowledged.insert(key, value);
     }
@@ -221,9 +222,12 @@ fn fill_restart_and_recover(kind: FileSystem) {
     }
     let leader = cluster.wait_leader();
     assert_stored(&cluster, leader, &acknowledged);
-    disks.iter().for_each(SmallDisk::free);
+    for disk in &disks {
+        disk.free();
+    }
     for number in 0..20 {
-        let (key, value) = (format!("more{number}"), number.to_string());
+        let key = format!("more{number}");
+        let value = number.to_string();
         cluster.put(leader, &key, &value);
         acknowledged.insert(key, value);
     }

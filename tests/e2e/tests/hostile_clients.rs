@@ -188,7 +188,8 @@ fn status_at(port: u16, host: &str, target: &str) -> u16 {
 
 #[test]
 fn loopback_rejects_a_foreign_host_while_authentication_is_off() {
-    let (mut cluster, metrics_port) = (Cluster::new("hostile-hosts", 1), free_port());
+    let mut cluster = Cluster::new("hostile-hosts", 1);
+    let metrics_port = free_port();
     let password = cluster.directory().path().join("password");
     std::fs::write(&password, "a long secret\n").expect("the directory is writable");
     cluster.flags = vec![

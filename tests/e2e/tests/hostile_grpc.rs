@@ -101,8 +101,8 @@ fn reset_flood_leaks_nothing_and_spares_other_streams() {
     let mut client = fixture.connect(1_000);
     let live = client.start_call("Watch/Watch", &watch());
     for _ in 0..15_000 {
-        let (watch, range) =
-            (client.start_call("Watch/Watch", &watch()), client.start_call("KV/Range", &large_values()));
+        let watch = client.start_call("Watch/Watch", &watch());
+        let range = client.start_call("KV/Range", &large_values());
         client.finish(range);
         client.cancel(watch);
         client.cancel(range);
@@ -135,9 +135,13 @@ fn incomplete_large_messages_share_a_memory_budget() {
     let mut client = fixture.connect(LARGE_WINDOW);
     let whole = message(&put(b"never", 1 << 20));
     let ids = Vec::from_iter((0..1_000).map(|_| client.open("KV/Put", 0)));
-    ids.iter().for_each(|id| client.send(*id, &whole[..100]));
+    for id in &ids {
+        client.send(*id, &whole[..100]);
+    }
     client.wait_for(900, |response| response.has_ended);
-    ids.iter().for_each(|id| client.send(*id, &whole[100..500_000]));
+    for id in &ids {
+        client.send(*id, &whole[100..500_000]);
+    }
     fixture.assert_serves_within(150);
 }
 
@@ -185,7 +189,9 @@ fn every_keep_alive_of_a_burst_gets_a_response() {
     let lease = [1 << 3, 7];
     let each = client.call("Lease/LeaseKeepAlive", &lease);
     let id = client.open("Lease/LeaseKeepAlive", 0);
-    (0..30_000).for_each(|_| client.send(id, &message(&lease)));
+    for _ in 0..30_000 {
+        client.send(id, &message(&lease));
+    }
     client.wait_for(1, |response| each > 0 && response.bytes == 30_000 * each);
     fixture.assert_serves_within(100);
 }

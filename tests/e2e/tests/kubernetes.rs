@@ -85,7 +85,8 @@ fn no_controller_stops_a_pod_for_an_update() {
 
 #[test]
 fn a_pod_requests_more_memory_than_the_book_says_a_node_uses() {
-    let (limits, manifest) = (read("docs/src/reference/limits.md"), read(NODES));
+    let limits = read("docs/src/reference/limits.md");
+    let manifest = read(NODES);
     let used = between(&limits, "| memory | ", " MiB").rsplit(' ').next().expect("a range");
     let requested = between(between(&manifest, "requests: {cpu", "}"), "memory: ", "Mi");
     let mib = |text: &str| text.parse::<u32>().expect(text);
@@ -96,7 +97,8 @@ fn a_pod_requests_more_memory_than_the_book_says_a_node_uses() {
 fn the_job_keeps_the_newest_backups_and_removes_none_if_it_fails() {
     let mut cluster = Cluster::started("cron-job", 1);
     cluster.put(0, "a", "1");
-    let (dir, api) = (cluster.directory().path().join("backups"), format!("127.0.0.1:{}", cluster.nodes[0].api_port));
+    let dir = cluster.directory().path().join("backups");
+    let api = format!("127.0.0.1:{}", cluster.nodes[0].api_port);
     let job = || {
         let mut command = quorate();
         for word in between(&read(BACKUP), "args: [", "]").split(", ") {
@@ -122,7 +124,9 @@ fn the_job_keeps_the_newest_backups_and_removes_none_if_it_fails() {
     let create = |name: &str| File::create(dir.join(name)).expect("the test's directory is writable");
     let old: Vec<_> = (10..25).map(|day| format!("quorate-2001-01-{day}T031700Z.backup")).collect();
     let others = ["monday.backup".to_owned(), "quorate-2000-01-02T031700Z.backup.2.part".to_owned()];
-    others.iter().chain(&old).for_each(|name| drop(create(name)));
+    for name in others.iter().chain(&old) {
+        drop(create(name));
+    }
     create("quorate-2000-01-01T031700Z.backup.1.part").set_modified(SystemTime::UNIX_EPOCH).expect("it is ours");
     let (code, text) = job();
     assert!(code == Some(0) && text.contains("1 key") && text.matches("removed ").count() == 2, "{text}");

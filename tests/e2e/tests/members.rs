@@ -41,17 +41,15 @@ fn cli_adds_promotes_and_removes_members() {
     // Leadership is transferred to the named node.
     let printed = cli_ok(&nodes[0], "leader transfer n3");
     assert!(printed.starts_with("the leader is now n3 ("), "{printed}");
-    eventually("n3 leads", DEADLINE, || match nodes[0].nodes()?.with_status("leader").contains("n3") {
-        true => Ok(()),
-        false => Err("it does not yet".to_owned()),
+    eventually("n3 leads", DEADLINE, || {
+        if nodes[0].nodes()?.with_status("leader").contains("n3") { Ok(()) } else { Err("it does not yet".to_owned()) }
     });
 
     // A node that was added with --learner is promoted only on request.
     start_node(&mut nodes[3], &["--initial-cluster-state", "existing"]);
     cli_ok(&nodes[0], &format!("member add n4 {} --learner", peer(&nodes[3])));
-    eventually("n4 learns", DEADLINE, || match nodes[0].nodes()?.with_status("learner").contains("n4") {
-        true => Ok(()),
-        false => Err("it does not yet".to_owned()),
+    eventually("n4 learns", DEADLINE, || {
+        if nodes[0].nodes()?.with_status("learner").contains("n4") { Ok(()) } else { Err("it does not yet".to_owned()) }
     });
     cli_ok(&nodes[0], "member promote n4");
     wait_voters(&nodes[0], &["n1", "n2", "n3", "n4"]);
@@ -75,7 +73,8 @@ fn cli_adds_promotes_and_removes_members() {
 fn a_leader_that_hangs_is_removed_by_its_name_through_another_node() {
     let mut cluster = Cluster::started("members-hung", 3);
     let leader = cluster.wait_leader();
-    let (name, others) = (cluster.nodes[leader].name.clone(), [(leader + 1) % 3, (leader + 2) % 3]);
+    let name = cluster.nodes[leader].name.clone();
+    let others = [(leader + 1) % 3, (leader + 2) % 3];
     cluster.nodes[leader].process().signal(Signal::STOP);
     let (code, printed, why) = run_cli(&cluster.nodes[others[0]], &format!("member remove {name}"));
     cluster.nodes[leader].process().signal(Signal::CONT);
@@ -97,13 +96,12 @@ fn invalid_membership_changes_are_rejected_with_a_reason() {
             let response =
                 client.send(method, path, body.map(str::as_bytes)).map_err(|failure| format!("{failure:?}"))?;
             let got = (response.status, response.problem());
-            match got == (status, Some(problem.to_owned())) {
-                true => {
-                    assert_eq!(response.json()["outcome"], "not-applied", "{}", response.text());
-                    assert!(response.json()["detail"].as_str().is_some_and(|detail| detail.len() > 10));
-                    Ok(())
-                }
-                false => Err(format!("{got:?} {}", response.text())),
+            if got == (status, Some(problem.to_owned())) {
+                assert_eq!(response.json()["outcome"], "not-applied", "{}", response.text());
+                assert!(response.json()["detail"].as_str().is_some_and(|detail| detail.len() > 10));
+                Ok(())
+            } else {
+                Err(format!("{got:?} {}", response.text()))
             }
         });
     };
@@ -132,7 +130,8 @@ fn invalid_membership_changes_are_rejected_with_a_reason() {
 fn a_removal_that_would_lose_the_quorum_is_rejected() {
     let mut cluster = Cluster::started("members-quorum", 3);
     let leader = cluster.wait_leader();
-    let (dead, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let dead = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     cluster.nodes[dead].kill();
     let remove = format!("/cluster/nodes/{}", cluster.nodes[other].name);
     let mut client = http::Client::new(cluster.nodes[leader].api_port, Duration::from_secs(10));
@@ -201,12 +200,15 @@ fn write_until_stopped(ports: &[u16], number: u64, stop: &AtomicBool, written: &
 fn a_rolling_restart_fails_no_write_of_a_client_that_retries_once() {
     let mut cluster = Cluster::started("members-rolling", 3);
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.api_port).collect();
-    let (stop, written) = (AtomicBool::new(false), AtomicU64::new(0));
+    let stop = AtomicBool::new(false);
+    let written = AtomicU64::new(0);
     let failures: Vec<String> = thread::scope(|scope| {
         let writers: Vec<_> = (0..4)
             .map(|number| {
                 scope.spawn({
-                    let (ports, stop, written) = (&ports, &stop, &written);
+                    let ports = &ports;
+                    let stop = &stop;
+                    let written = &written;
                     move || write_until_stopped(ports, number, stop, written)
                 })
             })
@@ -218,9 +220,8 @@ fn a_rolling_restart_fails_no_write_of_a_client_that_retries_once() {
                 cluster.start(index);
                 cluster.nodes[index].wait_ready();
                 cluster.wait_leader();
-                eventually("writes continue", DEADLINE, || match written.load(Ordering::Relaxed) > before + 20 {
-                    true => Ok(()),
-                    false => Err("too few".to_owned()),
+                eventually("writes continue", DEADLINE, || {
+                    if written.load(Ordering::Relaxed) > before + 20 { Ok(()) } else { Err("too few".to_owned()) }
                 });
             }
         }
@@ -242,7 +243,8 @@ fn id_reserved_by_member_add_survives_failover_and_goes_to_the_joiner() {
         response.expect("the node runs").json()
     };
     let mut cluster = Cluster::started("members-reserved", 3);
-    let (leader, mut new) = (cluster.wait_leader(), Node::new("n4", cluster.directory()));
+    let leader = cluster.wait_leader();
+    let mut new = Node::new("n4", cluster.directory());
     let add = json!({ "peerURLs": [format!("http://{}", peer(&new))], "isLearner": true });
     let id = json!({ "ID": post(&cluster.nodes[leader], "cluster/member/add", add)["member"]["ID"] });
     cluster.nodes[leader].kill();

@@ -8,7 +8,8 @@ use e2e::{Cluster, DEADLINE, eventually, free_port, http};
 /// Uses HTTP/1.0, as the test suites of some clients do.
 fn scrape(port: u16) -> Result<String, String> {
     let fetch = || {
-        let (mut stream, mut response) = (http::connect(http::localhost(port), DEADLINE)?, String::new());
+        let mut stream = http::connect(http::localhost(port), DEADLINE)?;
+        let mut response = String::new();
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
         stream.read_to_string(&mut response).map(|_| response)
     };
@@ -31,7 +32,9 @@ fn wait(port: u16, series: &str, holds: impl Fn(f64) -> bool) -> f64 {
 fn three_nodes(test: &str) -> (Cluster, [usize; 3]) {
     let mut cluster = Cluster::new(test, 3);
     cluster.flags = ["--election-timeout-min-ms=1500", "--election-timeout-max-ms=3000"].map(String::from).into();
-    (0..3).for_each(|index| cluster.start(index));
+    for index in 0..3 {
+        cluster.start(index);
+    }
     let leader = cluster.wait_leader();
     (cluster, [0, 1, 2].map(|after| (leader + after) % 3))
 }
@@ -83,7 +86,8 @@ fn metrics_track_writes_and_the_loss_of_leader_and_quorum() {
 #[test]
 fn store_size_metric_matches_the_files() {
     let cluster = Cluster::started("metrics-size", 1);
-    let (port, store) = (cluster.nodes[0].api_port, cluster.nodes[0].data_dir.join("store"));
+    let port = cluster.nodes[0].api_port;
+    let store = cluster.nodes[0].data_dir.join("store");
     for key in 0..20 {
         cluster.put(0, &format!("k{key}"), &format!("\"{}\"", "x".repeat(1_000_000)));
     }
@@ -99,7 +103,8 @@ fn store_size_metric_matches_the_files() {
 
 #[test]
 fn all_listeners_share_metrics_even_before_bootstrap() {
-    let (mut cluster, other) = (Cluster::new("metrics-addresses", 3), free_port());
+    let mut cluster = Cluster::new("metrics-addresses", 3);
+    let other = free_port();
     cluster.flags = vec![format!("--client-url=http://127.0.0.1:{other}")];
     cluster.start(0);
     wait(other, "etcd_server_has_leader", |has| has == 0.0);

@@ -58,7 +58,8 @@ fn inspect(dir: &Path) -> String {
 fn released_data_directory_opens_with_all_acknowledged_writes() {
     for release in RELEASES {
         let directory = unpacked(release);
-        let (mut node, documents) = (node("n1", "alone", &directory), expected_items(&directory, "alone.json"));
+        let mut node = node("n1", "alone", &directory);
+        let documents = expected_items(&directory, "alone.json");
         let cluster = |text: &str| text.lines().find(|line| line.starts_with("bootstrap  cluster ")).map(str::to_owned);
         let before = cluster(&inspect(&node.data_dir));
         assert!(before.is_some(), "{release}");
@@ -210,7 +211,8 @@ fn history_leases_and_users_survive_the_conversion_and_a_restore() {
         assert!(opened.stop(Signal::TERM).success());
     }
 
-    let (mut restored, mut restore) = (node("n1", "restored", &directory), quorate());
+    let mut restored = node("n1", "restored", &directory);
+    let mut restore = quorate();
     restore.arg("restore").arg(directory.path().join("full-backup")).arg("--data-dir").arg(&restored.data_dir);
     assert!(output(restore).status.success());
     start_node(&mut restored, &[]);

@@ -56,7 +56,9 @@ fn a_node_that_was_restored_beside_its_old_cluster_is_not_ready() {
         fs::remove_dir_all(&cluster.nodes[index].data_dir).expect("it is there");
         cluster.start(index);
     }
-    (0..3).for_each(|index| cluster.nodes[index].wait_ready());
+    for index in 0..3 {
+        cluster.nodes[index].wait_ready();
+    }
     assert_eq!(cluster.list(2).found[0].value, "1");
 }
 
@@ -71,7 +73,9 @@ fn one_node_with_a_wrong_name_does_not_stop_the_others() {
     let log = fs::read_to_string(&cluster.nodes[1].log).expect("it logs");
     assert!(log.contains("\"n2\" at the address of this node, which was started with the name \"n1\""), "{log}");
     cluster.start(1);
-    (0..3).for_each(|index| cluster.nodes[index].wait_ready());
+    for index in 0..3 {
+        cluster.nodes[index].wait_ready();
+    }
 }
 
 /// The same command with one argument replaced.
@@ -176,7 +180,8 @@ fn backups_are_private_and_work_with_pipes_and_new_volumes() {
         piped.status.success() && printed.lines().last().is_some_and(|last| last.starts_with("1 key, ")),
         "{printed}"
     );
-    let (file, volume) = (directory.path().join("backup"), directory.path().join("volume"));
+    let file = directory.path().join("backup");
+    let volume = directory.path().join("volume");
     assert!(run(&["backup", text(&file), "--api", &api]).status.success());
     // The two backups differ: the second contains the record of the first.
     let from_pipe = directory.path().join("piped");
@@ -218,7 +223,8 @@ fn restore_never_reuses_a_revision() {
     assert_eq!(kept.status, 200, "{kept:?}");
     let put = |node: &Node, value: &str| node.client().put("price", value).done().expect("it is written").revision;
     put(&node, "1");
-    let (backup, api) = (directory.path().join("backup"), format!("127.0.0.1:{}", node.api_port));
+    let backup = directory.path().join("backup");
+    let api = format!("127.0.0.1:{}", node.api_port);
     assert!(run(&["backup", text(&backup), "--api", &api]).status.success());
     let lost = put(&node, "2");
     node.kill();
@@ -236,8 +242,10 @@ fn interrupted_restore_does_not_start_and_can_be_retried() {
     start_node(&mut node, &[]);
     node.wait_ready();
     node.client().put("a", "1").done().expect("it is written");
-    let (file, cut) = (directory.path().join("backup"), directory.path().join("cut"));
-    let (api, volume) = (format!("127.0.0.1:{}", node.api_port), directory.path().join("volume"));
+    let file = directory.path().join("backup");
+    let cut = directory.path().join("cut");
+    let api = format!("127.0.0.1:{}", node.api_port);
+    let volume = directory.path().join("volume");
     // No node runs at the first address.
     let apis = format!("127.0.0.1:{},{api}", e2e::free_port());
     assert!(run(&["backup", text(&file), "--api", &apis]).status.success());

@@ -37,7 +37,8 @@ fn every_write_gets_a_response_during_shutdown() {
     let mut cluster = Cluster::started("stop-responses", 3);
     let leader = cluster.wait_leader();
     for stopped in [(leader + 1) % 3, leader] {
-        let (port, responses) = (cluster.nodes[stopped].api_port, Arc::new(AtomicUsize::new(0)));
+        let port = cluster.nodes[stopped].api_port;
+        let responses = Arc::new(AtomicUsize::new(0));
         let client = |number: usize| {
             let responses = responses.clone();
             thread::spawn(move || write_until_it_closes(port, &format!("{stopped}-{number}"), &responses))

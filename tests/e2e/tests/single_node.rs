@@ -70,7 +70,8 @@ fn acknowledged_writes_survive_kill_and_restart() {
     for round in 0..4 {
         let mut client = node.client();
         for index in 0..25 {
-            let (key, value) = (format!("{round}-{index:02}"), format!("\"{round}.{index}\""));
+            let key = format!("{round}-{index:02}");
+            let value = format!("\"{round}.{index}\"");
             let put = client.put(&key, &value).done().expect("a single node responds");
             assert_eq!(put.revision, written.len() as u64 + 1, "one revision for each write, over restarts too");
             written.push((key, value, put.revision));

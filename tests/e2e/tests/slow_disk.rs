@@ -17,7 +17,8 @@ fn env_number(name: &str, default: u64) -> u64 {
 #[test]
 #[ignore = "takes minutes; see the file's documentation"]
 fn large_snapshot_is_installed_on_a_slow_disk() {
-    let (mib, mib_per_s) = (env_number("E2E_DATA_MIB", 1024), env_number("E2E_DISK_MIB_PER_S", 20));
+    let mib = env_number("E2E_DATA_MIB", 1024);
+    let mib_per_s = env_number("E2E_DISK_MIB_PER_S", 20);
     let directory = TestDir::new("slow-disk");
     let mut nodes = [Node::new("n1", &directory), Node::new("n2", &directory)];
     let Some(_disk) = SlowDisk::mount(&nodes[1].data_dir, 2 * mib + 512, mib_per_s) else { return };

@@ -10,9 +10,10 @@ fn wait_cli(node: &Node, args: &str, code: i32, parts: &[&str]) -> String {
     eventually(&format!("{args} at {} says {parts:?}", node.name), DEADLINE, || {
         let (ended, stdout, stderr) = run_cli(node, args);
         let text = stdout + &stderr;
-        match ended == code && parts.iter().all(|part| text.contains(part)) {
-            true => Ok(text),
-            false => Err(format!("exit code {ended}:\n{text}")),
+        if ended == code && parts.iter().all(|part| text.contains(part)) {
+            Ok(text)
+        } else {
+            Err(format!("exit code {ended}:\n{text}"))
         }
     })
 }
@@ -44,7 +45,8 @@ fn status_degrades_as_nodes_hang_and_die() {
     wait_cli(&cluster.nodes[0], "status n9", 20, &["the members are n1, n2, n3"]);
 
     let leader = cluster.wait_leader();
-    let (hung, last) = ((leader + 1) % 3, (leader + 2) % 3);
+    let hung = (leader + 1) % 3;
+    let last = (leader + 2) % 3;
     let name = cluster.nodes[hung].name.clone();
     cluster.nodes[hung].process().signal(Signal::STOP);
     for _ in 0..5 {
@@ -91,8 +93,12 @@ fn every_node_reports_the_last_backup_after_a_restart() {
     assert_eq!(metric(&cluster.nodes[0], "quorate_last_backup_timestamp_seconds"), 0);
     let file = cluster.directory().path().join("backup");
     wait_cli(&cluster.nodes[1], &format!("backup {}", file.display()), 0, &[]);
-    (0..3).for_each(|index| cluster.nodes[index].kill());
-    (0..3).for_each(|index| cluster.start(index));
+    for index in 0..3 {
+        cluster.nodes[index].kill();
+    }
+    for index in 0..3 {
+        cluster.start(index);
+    }
     for node in &cluster.nodes {
         wait_cli(node, "status", 0, &[" ago: 2", "at revision 1, from n2"]);
         assert!(metric(node, "quorate_last_backup_timestamp_seconds") > 1_700_000_000);
@@ -132,7 +138,9 @@ fn every_node_reports_the_loss_of_two_disks() {
             cluster.nodes[index].kill();
             std::fs::remove_dir_all(&cluster.nodes[index].data_dir).expect("it can be removed");
         }
-        [0, 2].into_iter().for_each(|index| cluster.start(index));
+        for index in [0, 2] {
+            cluster.start(index);
+        }
     };
     let lost = ["the data of n1 and n3 is lost", "The majority is lost"];
     wipe(&mut cluster);

@@ -46,7 +46,9 @@ struct WriterStats {
 /// Increments a counter through random nodes until the test ends.
 fn count_up(ports: &[u16], number: u64, is_done: &AtomicBool) -> WriterStats {
     let mut clients: Vec<_> = ports.iter().map(|port| kv::Client::new(*port, Duration::from_secs(10))).collect();
-    let (mut random, mut stats, mut succeeded) = (Random::new(number), WriterStats::default(), Instant::now());
+    let mut random = Random::new(number);
+    let mut stats = WriterStats::default();
+    let mut succeeded = Instant::now();
     for value in 1.. {
         if is_done.load(Ordering::Relaxed) {
             break;
@@ -54,7 +56,8 @@ fn count_up(ports: &[u16], number: u64, is_done: &AtomicBool) -> WriterStats {
         let at = random.below(clients.len());
         match clients[at].put(&format!("counter-{number}"), &value.to_string()) {
             KvOutcome::Done(_) => {
-                (stats.done, stats.last) = (stats.done + 1, value);
+                stats.done += 1;
+                stats.last = value;
                 stats.pause = stats.pause.max(succeeded.elapsed());
                 succeeded = Instant::now();
             }
@@ -121,7 +124,8 @@ fn upgrade_and_downgrade(commit: &str, old: BinaryVersion) {
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.api_port).collect();
     let is_done = AtomicBool::new(false);
     let stats: Vec<WriterStats> = thread::scope(|scope| {
-        let (ports, is_done) = (&ports, &is_done);
+        let ports = &ports;
+        let is_done = &is_done;
         let writers: Vec<_> =
             (0..WRITERS).map(|number| scope.spawn(move || count_up(ports, number, is_done))).collect();
         let stop_guard = StopOnDrop(is_done);
@@ -196,7 +200,9 @@ fn from_0701011_old_node_tolerates_status_queries() {
     earlier.args(["--log-level", "debug"]);
     cluster.add_flags(&mut earlier, 2);
     cluster.nodes[2].start(earlier);
-    (0..2).for_each(|index| cluster.start(index));
+    for index in 0..2 {
+        cluster.start(index);
+    }
     cluster.wait_leader();
     let is_shown = || match e2e::run_cli(&cluster.nodes[0], "status") {
         (0, screen, _) if screen.contains("older version runs on n3") && screen.contains("Go on with n3") => Ok(()),
@@ -205,7 +211,9 @@ fn from_0701011_old_node_tolerates_status_queries() {
     eventually("the status names the old version", DEADLINE, is_shown);
     let log = || std::fs::read_to_string(&cluster.nodes[2].log).expect("it logged");
     let before = log().len();
-    (0..5).for_each(|_| eventually("the status stays the same", DEADLINE, is_shown));
+    for _ in 0..5 {
+        eventually("the status stays the same", DEADLINE, is_shown);
+    }
     let since = log().split_off(before);
     assert!(!since.contains("invalid") && !since.contains("connection closed"), "{since}");
     // The backup is not recorded, since the old binary could not decode the record.

@@ -155,7 +155,7 @@ mod tests {
     use crate::testing::{TestRun, put};
 
     /// `alter` gets the observations after a compaction, and after the batch that follows it.
-    fn violated(alter: fn(&mut Observed, &mut Observed)) -> Option<&'static str> {
+    fn violated(alter: impl FnOnce(&mut Observed, &mut Observed)) -> Option<&'static str> {
         let mut run = TestRun::new();
         run.call(Request::Settings(Limits::default().into()));
         for value in ["1", "2", "3"] {
@@ -172,16 +172,28 @@ mod tests {
 
     #[test]
     fn compacted_values_count_only_until_they_are_removed() {
-        assert_eq!(violated(|it, _| (it.used_bytes, it.is_compacting) = (Some(3 * 66), true)), None);
-        assert_eq!(violated(|it, _| (it.used_bytes, it.is_compacting) = (Some(3 * 66 + 1), true)), Some(COUNTS_BYTES));
+        let while_compacting = |bytes| {
+            violated(|it, _| {
+                it.used_bytes = Some(bytes);
+                it.is_compacting = true;
+            })
+        };
+        assert_eq!(while_compacting(3 * 66), None);
+        assert_eq!(while_compacting(3 * 66 + 1), Some(COUNTS_BYTES));
         assert_eq!(violated(|it, _| it.used_bytes = Some(67)), Some(COUNTS_BYTES));
         assert_eq!(violated(|it, _| it.used_bytes = None), Some(COUNTS_BYTES));
     }
 
     #[test]
     fn rows_are_removed() {
-        assert_eq!(violated(|a, b| (a.compacted_rows, b.compacted_rows) = (50, 10)), None);
-        assert_eq!(violated(|a, b| (a.compacted_rows, b.compacted_rows) = (50, 11)), Some(STAYS_NEAR_LIMIT));
+        let with_rows_left = |rows| {
+            violated(|a, b| {
+                a.compacted_rows = 50;
+                b.compacted_rows = rows;
+            })
+        };
+        assert_eq!(with_rows_left(10), None);
+        assert_eq!(with_rows_left(11), Some(STAYS_NEAR_LIMIT));
         assert_eq!(violated(|it, _| it.orphaned_lease_row = Some("t".into())), Some(LEAVES_NO_ROWS));
     }
 }

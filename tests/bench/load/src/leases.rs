@@ -32,7 +32,8 @@ pub(crate) async fn prepare(connections: &mut [Connection]) -> Result<Vec<Renewe
         await_renewal(&mut stream, lease, TTL_S).await?;
         renewers.push(Renewer { leases: vec![lease], stream, next: None, pending: VecDeque::new() });
     }
-    let (mut renewed_at, clients) = (Instant::now(), connections.len());
+    let mut renewed_at = Instant::now();
+    let clients = connections.len();
     for first in (clients..LEASES).step_by(WINDOW) {
         let mut grants = Vec::new();
         for client in (first..LEASES.min(first + WINDOW)).map(|number| number % clients) {
@@ -62,7 +63,8 @@ impl Renewer {
             while *due <= Instant::now() {
                 self.stream.send(&etcd::keep_alive(self.leases[*position]))?;
                 self.pending.push_back((self.leases[*position], *due));
-                (*position, *due) = ((*position + 1) % self.leases.len(), *due + interval);
+                *position = (*position + 1) % self.leases.len();
+                *due += interval;
             }
             let Some(&(lease, was_due)) = self.pending.front() else {
                 tokio::time::sleep_until((*due).into()).await;

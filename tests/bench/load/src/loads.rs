@@ -57,7 +57,9 @@ enum Work {
 
 /// Connects the clients, and creates their keys, leases or watchers.
 pub(crate) async fn prepare(load: Load, count: u64, endpoint: &Endpoint<'_>) -> Result<Vec<Client>> {
-    let (mut clients, mut watchers, mut renewing) = (Vec::new(), Vec::new(), Vec::new());
+    let mut clients = Vec::new();
+    let mut watchers = Vec::new();
+    let mut renewing = Vec::new();
     let mut connection = endpoint.connect().await?;
     for number in 0..count {
         if number > 0 && number.is_multiple_of(CLIENTS_PER_CONNECTION) {
@@ -95,7 +97,9 @@ impl Client {
     /// Runs one operation and records its latency. The watch workload runs one put and records a latency per event.
     pub(crate) async fn operate(&mut self, latencies: &mut Vec<Duration>) -> Result<()> {
         self.round += 1;
-        let (started, own_key, new_value) = (Instant::now(), key(self.number), value(self.round));
+        let started = Instant::now();
+        let own_key = key(self.number);
+        let new_value = value(self.round);
         match &mut self.work {
             Work::Put { revision } => {
                 // Two primes: each client strides through all keys from its own offset.

@@ -21,8 +21,10 @@ pub(crate) struct Measurement {
 impl fmt::Display for Measurement {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let each_us = |cpu: Duration| cpu.as_secs_f64() * 1e6 / self.operations as f64;
-        let (per_second, p99_ms) = (self.operations as f64 / self.took.as_secs_f64(), self.p99.as_secs_f64() * 1e3);
-        let (server_us, client_us) = (each_us(self.server_cpu), each_us(self.client_cpu));
+        let per_second = self.operations as f64 / self.took.as_secs_f64();
+        let p99_ms = self.p99.as_secs_f64() * 1e3;
+        let server_us = each_us(self.server_cpu);
+        let client_us = each_us(self.client_cpu);
         write!(out, "{per_second:.3} {p99_ms:.3} {server_us:.1} {client_us:.1} {}", self.resident_mb)
     }
 }
@@ -30,7 +32,9 @@ impl fmt::Display for Measurement {
 /// Operations still in flight at the end are awaited and counted, so that a final stall is measured too.
 pub(crate) async fn measure(clients: &mut Vec<Client>, time: Duration, servers: &[u32]) -> Result<Measurement> {
     let own = [std::process::id()];
-    let (servers_before, own_before, started) = (cpu(servers)?, cpu(&own)?, Instant::now());
+    let servers_before = cpu(servers)?;
+    let own_before = cpu(&own)?;
+    let started = Instant::now();
     let tasks: Vec<_> = clients.drain(..).map(|client| tokio::spawn(work(client, started + time))).collect();
     let mut latencies = Vec::new();
     for task in tasks {
@@ -38,7 +42,9 @@ pub(crate) async fn measure(clients: &mut Vec<Client>, time: Duration, servers: 
         clients.push(client);
         latencies.extend(client_latencies);
     }
-    let (took, server_cpu, client_cpu) = (started.elapsed(), cpu(servers)? - servers_before, cpu(&own)? - own_before);
+    let took = started.elapsed();
+    let server_cpu = cpu(servers)? - servers_before;
+    let client_cpu = cpu(&own)? - own_before;
     latencies.sort_unstable();
     let p99 = *latencies.get(latencies.len() * 99 / 100).ok_or("no operation was done")?;
     Ok(Measurement {

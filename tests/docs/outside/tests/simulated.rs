@@ -17,9 +17,10 @@ impl TypedTrial for Workers {
     }
 
     fn draw(&self, rng: &mut SplitMix) -> Command {
-        match rng.chance(600) {
-            true => Command::Add { job: format!("job {}", rng.below(1000)), priority: rng.below(3) as u8 },
-            false => Command::Take,
+        if rng.chance(600) {
+            Command::Add { job: format!("job {}", rng.below(1000)), priority: rng.below(3) as u8 }
+        } else {
+            Command::Take
         }
     }
 

@@ -53,7 +53,8 @@ pub fn cycles(modules: &Modules) -> Vec<String> {
 
 /// Everything that `from` imports, directly or transitively.
 fn reachable(edges: &BTreeMap<String, BTreeSet<String>>, from: &str) -> BTreeSet<String> {
-    let (mut reached, mut todo) = (BTreeSet::new(), vec![from]);
+    let mut reached = BTreeSet::new();
+    let mut todo = vec![from];
     while let Some(next) = todo.pop() {
         todo.extend(
             edges.get(next).into_iter().flatten().filter(|to| reached.insert((*to).clone())).map(String::as_str),
@@ -85,7 +86,8 @@ fn names_of(imports: &[(Vec<String>, Option<String>)]) -> ImportedNames {
 /// The absolute paths into this package in a module's code, each with the name that a `use` binds.
 fn imports(module: &[String], code: &str) -> Vec<(Vec<String>, Option<String>)> {
     let tokens = tokens(code);
-    let (mut found, mut at) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut at = 0;
     while at < tokens.len() {
         let is_use = at > 0 && tokens[at - 1] == "use";
         let inside_path = at > 0 && tokens[at - 1] == "::";
@@ -157,7 +159,8 @@ fn absolute(module: &[String], path: &[String]) -> Option<Vec<String>> {
 
 /// Splits code into words, `::` and single characters.
 fn tokens(code: &str) -> Vec<&str> {
-    let (mut found, mut rest) = (Vec::new(), code.trim_start());
+    let mut found = Vec::new();
+    let mut rest = code.trim_start();
     while let Some(first) = rest.chars().next() {
         let is_word = |c: char| c.is_alphanumeric() || c == '_';
         let end = match first {

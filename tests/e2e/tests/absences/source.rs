@@ -3,7 +3,8 @@
 /// Replaces comments and literals with spaces, preserving line numbers.
 pub fn code_of(source: &str) -> String {
     let text: Vec<char> = source.chars().collect();
-    let (mut out, mut at) = (String::with_capacity(source.len()), 0);
+    let mut out = String::with_capacity(source.len());
+    let mut at = 0;
     while at < text.len() {
         let end = token_end(&text, at);
         match end {
@@ -50,11 +51,18 @@ fn find(text: &[char], from: usize, found: impl Fn(&[char]) -> bool, len: usize)
 }
 
 fn block_comment_end(text: &[char], at: usize) -> usize {
-    let (mut at, mut depth) = (at, 0);
+    let mut at = at;
+    let mut depth = 0;
     while at < text.len() {
         match (text[at], text.get(at + 1)) {
-            ('/', Some('*')) => (depth, at) = (depth + 1, at + 2),
-            ('*', Some('/')) => (depth, at) = (depth - 1, at + 2),
+            ('/', Some('*')) => {
+                depth += 1;
+                at += 2;
+            }
+            ('*', Some('/')) => {
+                depth -= 1;
+                at += 2;
+            }
             _ => at += 1,
         }
         if depth == 0 {
@@ -118,7 +126,9 @@ fn is_item(item: &str, name: &str) -> bool {
 
 /// The items of a use tree's group, up to its closing brace, with their offsets.
 fn top_level(group: &str) -> impl Iterator<Item = (usize, &str)> {
-    let (mut depth, mut start, mut items) = (0, 0, Vec::new());
+    let mut depth = 0;
+    let mut start = 0;
+    let mut items = Vec::new();
     for (at, c) in group.char_indices() {
         match c {
             '{' => depth += 1,
@@ -141,7 +151,8 @@ fn top_level(group: &str) -> impl Iterator<Item = (usize, &str)> {
 fn occurrences(code: &str, needle: &str) -> Vec<usize> {
     let is_path = needle.contains("::");
     let whole = |&(at, found): &(usize, &str)| {
-        let (before, after) = (&code[..at], &code[at + found.len()..]);
+        let before = &code[..at];
+        let after = &code[at + found.len()..];
         let inside_word = before.ends_with(is_word) || (needle.ends_with(is_word) && after.starts_with(is_word));
         let root = before.strip_suffix("::").is_none_or(|before| !before.ends_with(is_word) && !before.ends_with('>'));
         !inside_word && (!is_path || root)

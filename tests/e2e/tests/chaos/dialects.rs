@@ -42,15 +42,21 @@ fn dialect_responses_are_consistent_while_nodes_are_killed() {
     let mut cluster = Cluster::new("chaos-dialects", 3);
     // raftexample's data directory.
     cluster.nodes[0].data_dir = cluster.directory().path().join("raftexample-1");
-    (0..3).for_each(|index| cluster.start(index));
-    cluster.nodes.iter_mut().for_each(Node::wait_ready);
+    for index in 0..3 {
+        cluster.start(index);
+    }
+    for node in &mut cluster.nodes {
+        node.wait_ready();
+    }
     let dialect_ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
     for (index, port) in dialect_ports.iter().enumerate() {
         cluster.nodes[index].stop(Signal::TERM);
         let command = command(&cluster, index, *port);
         cluster.nodes[index].start(command);
     }
-    cluster.nodes.iter_mut().for_each(Node::wait_ready);
+    for node in &mut cluster.nodes {
+        node.wait_ready();
+    }
 
     let record = SharedHistory::new();
     let client = |number, random| dialect_client::run(&record, number, &dialect_ports, random);
@@ -58,13 +64,17 @@ fn dialect_responses_are_consistent_while_nodes_are_killed() {
         while record.continues(TIME) {
             pause(Duration::from_millis(random.number() % 1000));
             let killed = if random.one_in(4) { vec![0, 1, 2] } else { vec![random.below(3)] };
-            killed.iter().for_each(|index| cluster.nodes[*index].kill());
+            for index in &killed {
+                cluster.nodes[*index].kill();
+            }
             pause(Duration::from_millis(random.number() % 500));
             for index in killed {
                 let command = command(&cluster, index, dialect_ports[index]);
                 cluster.nodes[index].start(command);
             }
-            cluster.nodes.iter_mut().for_each(Node::wait_ready);
+            for node in &mut cluster.nodes {
+                node.wait_ready();
+            }
         }
     });
     read_everything(&record, &cluster.nodes);

@@ -215,7 +215,9 @@ fn chaos(cluster: &mut Cluster, random: &mut Random, until: Instant) -> FaultCou
         match random.below(10) {
             0 => {
                 let order = random.shuffled((0..cluster.nodes.len()).collect());
-                order.iter().for_each(|index| cluster.nodes[*index].kill());
+                for index in &order {
+                    cluster.nodes[*index].kill();
+                }
                 done.kills += order.len();
                 done.kills_of_all += 1;
                 for index in random.shuffled(order) {

@@ -40,7 +40,8 @@ impl ProxyNetwork {
         let ports = peer_ports.iter().enumerate().map(|(node, peer_port)| {
             let port = e2e::free_port();
             let listener = TcpListener::bind(("127.0.0.1", port)).expect("the port is free");
-            let (network, peer_port) = (network.clone(), *peer_port);
+            let network = network.clone();
+            let peer_port = *peer_port;
             // The thread runs until the test process exits.
             thread::spawn(move || {
                 for stream in listener.incoming().flatten() {
@@ -78,7 +79,9 @@ impl ProxyNetwork {
 
     /// Restores all links, and delivers the delayed bytes.
     pub fn heal(&self) {
-        self.links.iter().flatten().for_each(|link| link.is_cut.store(false, Ordering::SeqCst));
+        for link in self.links.iter().flatten() {
+            link.is_cut.store(false, Ordering::SeqCst);
+        }
     }
 
     /// Proxies a connection to the peer port of `node`. When a node exits, its connections close too.

@@ -114,12 +114,16 @@ fn fault(nodes: &mut ProxiedCluster, random: &mut Random, leader: Option<usize>)
             format!("kill {one}")
         }
         3 => {
-            running.iter().for_each(|index| nodes.kill(*index));
+            for index in &running {
+                nodes.kill(*index);
+            }
             "kill all".to_owned()
         }
         4 => {
             // A paused process cannot shut down.
-            running.iter().for_each(|index| nodes.nodes[*index].process().signal(Signal::CONT));
+            for index in &running {
+                nodes.nodes[*index].process().signal(Signal::CONT);
+            }
             nodes.stop(one);
             format!("stop {one}")
         }
@@ -132,7 +136,9 @@ fn fault(nodes: &mut ProxiedCluster, random: &mut Random, leader: Option<usize>)
             format!("isolate {one}")
         }
         8 => {
-            (0..nodes.nodes.len()).for_each(|index| nodes.network.cut(index, one));
+            for index in 0..nodes.nodes.len() {
+                nodes.network.cut(index, one);
+            }
             format!("cut all links to {one}")
         }
         _ => {

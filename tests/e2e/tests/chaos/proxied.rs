@@ -31,8 +31,12 @@ impl ProxiedCluster {
         let network = ProxyNetwork::open(&nodes.iter().map(|node| node.peer_port).collect::<Vec<_>>());
         let is_initial: Vec<_> = (0..COUNT).map(|index| index < INITIAL).collect();
         let mut all = Self { nodes, network, members: is_initial.clone(), listed: is_initial, directory };
-        (0..INITIAL).for_each(|index| all.run(index));
-        (0..INITIAL).for_each(|index| all.nodes[index].wait_ready());
+        for index in 0..INITIAL {
+            all.run(index);
+        }
+        for index in 0..INITIAL {
+            all.nodes[index].wait_ready();
+        }
         all
     }
 

@@ -106,7 +106,8 @@ fn slow_restore_reports_progress() {
 #[test]
 fn member_add_waits_for_promotion() {
     let cluster = Cluster::started("cli-join", 1);
-    let (sh, mut new) = (Shell::of(&cluster), Node::new("n2", cluster.directory()));
+    let sh = Shell::of(&cluster);
+    let mut new = Node::new("n2", cluster.directory());
     start_node(&mut new, &["--initial-cluster-state", "existing"]);
     sh.wait_ok(&format!("quorate ready --api 127.0.0.1:{} 2>&1 | grep admitted", new.api_port));
     let stdout = sh.ok(&format!("quorate member add n2 127.0.0.1:{} --wait", new.peer_port));
@@ -123,7 +124,8 @@ fn unsendable_request_is_not_retried() {
 #[test]
 fn peer_port_as_api_address_gets_a_hint() {
     let cluster = Cluster::started("cli-peer-port", 1);
-    let (sh, api) = (Shell::of(&cluster), format!("--api 127.0.0.1:{}", cluster.nodes[0].peer_port));
+    let sh = Shell::of(&cluster);
+    let api = format!("--api 127.0.0.1:{}", cluster.nodes[0].peer_port);
     sh.fails(&format!("quorate get k --timeout 2s {api}"), 22, "is this the peer port?");
     sh.fails(&format!("quorate status {api}"), 12, "is this the peer port?");
 }

@@ -18,7 +18,8 @@ const INCREMENT: &str =
 #[test]
 fn cas_counter_is_exact_while_leaders_are_killed() {
     let mut cluster = three_nodes("cli-counter");
-    let (sh, done) = (Shell::of(&cluster), AtomicUsize::new(0));
+    let sh = Shell::of(&cluster);
+    let done = AtomicUsize::new(0);
     sh.ok("quorate put counter 0");
     let client = |sh: Shell| {
         let mut codes =
@@ -30,7 +31,8 @@ fn cas_counter_is_exact_while_leaders_are_killed() {
     };
     thread::scope(|scope| {
         for number in 0..CLIENTS {
-            let (client, sh) = (&client, sh.at(number));
+            let client = &client;
+            let sh = sh.at(number);
             scope.spawn(move || client(sh));
         }
         for kill in 1..=KILLS {

@@ -117,7 +117,8 @@ fn every_command_prints_json_without_control_characters() {
     let timeouts = ["--heartbeat-ms=200", "--election-timeout-min-ms=1200", "--election-timeout-max-ms=1800"];
     cluster.flags = timeouts.into_iter().map(str::to_owned).chain([audit_log]).collect();
     cluster.start(0);
-    let (sh, mut new) = (Shell::of(&cluster), Node::new("n2", cluster.directory()));
+    let sh = Shell::of(&cluster);
+    let mut new = Node::new("n2", cluster.directory());
     sh.wait_ok("quorate ready");
     start_node(&mut new, &[&timeouts[..], &["--initial-cluster-state=existing"]].concat());
     sh.wait_ok(&format!("quorate ready --api 127.0.0.1:{} 2>&1 | grep admitted", new.api_port));
@@ -168,7 +169,8 @@ fn no_error_advises_a_flag_that_its_command_refuses() {
     let uses = USES.iter().filter(|(_, args)| !args.contains("-password-file"));
     let uses = uses.map(|(command, args)| (command, args, required.run(&format!("quorate {command} --help")).out));
     let uses: Vec<_> = uses.filter(|(.., help)| help.contains("--cacert")).collect();
-    let (mut wrong, mut advised) = (Vec::new(), 0);
+    let mut wrong = Vec::new();
+    let mut advised = 0;
     for (mistake, sh, flag) in mistakes {
         let sh = prepared(&sh, "1f", stopped.nodes[0].peer_port).with("export QUORATE_TIMEOUT=2s");
         for (command, args, help) in &uses {

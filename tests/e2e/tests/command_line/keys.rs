@@ -91,7 +91,8 @@ fn a_key_lives_as_long_as_its_lease() {
 
 #[test]
 fn lease_keep_retries_on_a_full_disk() {
-    let (cluster, node) = (Cluster::new("cli-full", 1), TcpListener::bind("127.0.0.1:0").expect("there is a port"));
+    let cluster = Cluster::new("cli-full", 1);
+    let node = TcpListener::bind("127.0.0.1:0").expect("there is a port");
     let api = node.local_addr().expect("it listens");
     let responses = [
         (200, r#"{"id": "1", "ttl": 3, "remaining": 3}"#),
@@ -110,7 +111,8 @@ fn lease_keep_retries_on_a_full_disk() {
 
 #[test]
 fn uncached_response_counts_as_applied_and_is_not_retried() {
-    let (cluster, node) = (Cluster::new("cli-unkept", 1), TcpListener::bind("127.0.0.1:0").expect("there is a port"));
+    let cluster = Cluster::new("cli-unkept", 1);
+    let node = TcpListener::bind("127.0.0.1:0").expect("there is a port");
     let api = node.local_addr().expect("it listens");
     // One response per command: a retry would consume the next command's response.
     std::thread::spawn(move || {
@@ -140,7 +142,8 @@ fn uncached_response_counts_as_applied_and_is_not_retried() {
 #[test]
 fn write_fails_over_from_a_hung_node_and_is_applied_once() {
     let mut cluster = three_nodes("cli-failover");
-    let (sh, follower) = (Shell::of(&cluster), (cluster.wait_leader() + 1) % 3);
+    let sh = Shell::of(&cluster);
+    let follower = (cluster.wait_leader() + 1) % 3;
     cluster.nodes[follower].process().signal(Signal::STOP);
     sh.at(follower).ok("quorate put k 1");
     let one_node = format!("--api 127.0.0.1:{} --timeout 500ms", cluster.nodes[follower].api_port);

@@ -88,7 +88,9 @@ fn command_is_killed_when_the_lock_is_lost_or_the_holder_dies() {
     let mut holder = sh.start("holder", &format!("quorate lock l -- {IGNORES_TERM}"));
     let pids = sh.wait_lines("pids", 3);
     holder.kill();
-    pids.iter().for_each(|pid| sh.wait_ok(&format!("test ! -e /proc/{pid}")));
+    for pid in &pids {
+        sh.wait_ok(&format!("test ! -e /proc/{pid}"));
+    }
 }
 
 #[test]

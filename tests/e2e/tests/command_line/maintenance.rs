@@ -57,7 +57,8 @@ fn the_advice_for_a_full_store_makes_it_writable_again() {
 #[test]
 fn manual_alarms_are_disarmed() {
     let cluster = Cluster::started("cli-alarm", 1);
-    let (sh, mut client) = (Shell::of(&cluster), Client::new(cluster.nodes[0].api_port, e2e::DEADLINE));
+    let sh = Shell::of(&cluster);
+    let mut client = Client::new(cluster.nodes[0].api_port, e2e::DEADLINE);
     for alarm in ["NOSPACE", "CORRUPT"] {
         let body = json!({ "action": "ACTIVATE", "memberID": u64::MAX.to_string(), "alarm": alarm }).to_string();
         client.send("POST", "/v3/maintenance/alarm", Some(body.as_bytes())).expect("a response");
@@ -87,7 +88,8 @@ fn defragmentation_ends_with_the_leader_and_skips_a_stopped_member() {
 fn changes_need_root_with_tls_and_authentication() {
     let (_cluster, sh) = with_tls("cli-maintenance-tls", 3, &[]);
     let sh = sh.with("export QUORATE_API=${QUORATE_API%%,*}");
-    let (root, anonymous) = (sh.with("export QUORATE_TLS_DIR=tls"), sh.with("export QUORATE_CACERT=tls/ca.pem"));
+    let root = sh.with("export QUORATE_TLS_DIR=tls");
+    let anonymous = sh.with("export QUORATE_CACERT=tls/ca.pem");
     root.ok("quorate auth enable --no-password && quorate user add alice --no-password");
     root.ok("quorate put k 1 --if-absent && quorate put k 2");
     root.wait_ok("quorate defrag");

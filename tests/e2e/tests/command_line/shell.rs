@@ -12,7 +12,9 @@ pub fn three_nodes(test: &str) -> Cluster {
     let mut cluster = Cluster::new(test, 3);
     let flags = "--heartbeat-ms 200 --election-timeout-min-ms 1200 --election-timeout-max-ms 1800";
     cluster.flags = flags.split(' ').map(str::to_owned).collect();
-    (0..3).for_each(|node| cluster.start(node));
+    for node in 0..3 {
+        cluster.start(node);
+    }
     cluster.wait_leader();
     cluster
 }

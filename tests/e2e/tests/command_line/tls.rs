@@ -12,7 +12,9 @@ pub(super) fn with_tls(test: &str, size: usize, flags: &[&str]) -> (Cluster, She
     let dir = format!("--tls-dir={}", cluster.directory().path().join("tls").display());
     let timeouts = ["--heartbeat-ms=200", "--election-timeout-min-ms=1200", "--election-timeout-max-ms=1800"];
     cluster.flags = flags.iter().chain(&timeouts).map(|&flag| flag.to_owned()).chain([dir]).collect();
-    (0..size).for_each(|node| cluster.start(node));
+    for node in 0..size {
+        cluster.start(node);
+    }
     sh.wait_ok("quorate ready --tls-dir tls");
     (cluster, sh)
 }
@@ -146,7 +148,9 @@ fn ca_rotation_does_not_interrupt_a_lock() {
     sh.wait_lines("holder", 1);
     sh.fails("quorate tls renew --drop-old-ca", 21, "is signed by an old CA");
     sh.ok("quorate tls init --client early; quorate put a 1 --tls-dir old");
-    (0..3).for_each(|node| sh.at(node).wait_ok("quorate get a --tls-dir tls --user early --api ${QUORATE_API%%,*}"));
+    for node in 0..3 {
+        sh.at(node).wait_ok("quorate get a --tls-dir tls --user early --api ${QUORATE_API%%,*}");
+    }
     sh.ok("quorate tls renew --new-keys && ! cmp -s tls/n1-key.pem old/n1-key.pem");
     // Each command fails only if all nodes reject it.
     sh.wait_ok("quorate get a --tls-dir old; [ $? = 28 ]");

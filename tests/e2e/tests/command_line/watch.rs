@@ -36,7 +36,9 @@ fn a_command_runs_for_each_change() {
     let sh = Shell::of(&cluster);
     let first: u64 = sh.ok("quorate put 'a b' one --if-absent -o raw").parse().expect("a revision");
     sh.ok("quorate put 'a b' two && quorate del 'a b'");
-    let (second, third, watch) = (first + 1, first + 2, format!("quorate watch 'a b' --from-revision {first}"));
+    let second = first + 1;
+    let third = first + 2;
+    let watch = format!("quorate watch 'a b' --from-revision {first}");
     assert_eq!(
         sh.ok(&format!("{watch} --count 3 --prev")),
         format!("{first} put a b one\n{second} put a b two (was one)\n{third} delete a b (was two)")

@@ -63,7 +63,8 @@ pub fn send(port: u16, request: &[u8]) -> Option<BufReader<TcpStream>> {
 pub fn events(port: u16, query: &str, last_id: &str) -> impl Iterator<Item = (Option<String>, Value)> + use<> {
     let headers = [("Accept", "text/event-stream"), ("Last-Event-ID", last_id)];
     let stream = http::Client::new(port, DEADLINE).stream(&format!("/watch?{query}"), &headers);
-    let (mut id, mut data) = (None, None);
+    let mut id = None;
+    let mut data = None;
     stream.into_iter().flat_map(|stream| stream.lines().map_while(Result::ok)).filter_map(move |line| {
         match line.split_once(": ") {
             Some(("id", value)) => id = Some(value.to_owned()),

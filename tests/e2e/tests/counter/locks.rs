@@ -49,7 +49,8 @@ fn a_paused_holder_is_fenced_off_also_after_a_restore() {
 fn node_loss_keeps_lock_queue_order_and_cancels_watches() {
     let mut cluster = Cluster::started("queue", 3);
     let [killed, stopped, last] = [0, 1, 2].map(|node| cluster.nodes[node].api_port);
-    let (mut client, body) = (Client::new(&[last]), json!({ "ttl": 600 }));
+    let mut client = Client::new(&[last]);
+    let body = json!({ "ttl": 600 });
     let holder = client.post("/locks/job", "holder", &body);
     let writer = client.get(&format!("/cluster/writers?revisions={}", holder["token"])).json();
     assert_eq!(writer["writers"][0]["revision"], holder["token"], "the node knows who took the lock: {writer}");

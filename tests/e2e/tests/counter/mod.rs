@@ -89,7 +89,8 @@ fn count(client: usize, ports: &[u16], stop: &AtomicBool, throttle: &Throttle, m
 
 /// Repeatedly kills and restarts one node or all nodes.
 fn kill_some(cluster: &mut Cluster, throttle: &Throttle, random: &mut Random) -> usize {
-    let (until, mut kills) = (Instant::now() + DURATION, 0);
+    let until = Instant::now() + DURATION;
+    let mut kills = 0;
     while Instant::now() < until {
         e2e::pause(Duration::from_millis(random.number() % 1000));
         let victims = match (random.below(8), cluster.leader()) {
@@ -99,7 +100,9 @@ fn kill_some(cluster: &mut Cluster, throttle: &Throttle, random: &mut Random) ->
         };
         throttle.under_full_load(|| victims.iter().for_each(|victim| cluster.nodes[*victim].kill()));
         e2e::pause(Duration::from_millis(random.number() % 500));
-        victims.iter().for_each(|victim| cluster.start(*victim));
+        for victim in &victims {
+            cluster.start(*victim);
+        }
         kills += victims.len();
     }
     kills
@@ -116,7 +119,9 @@ fn cas_counter_is_exact_while_nodes_are_killed() {
     let throttle = &Throttle::default();
     let (kills, counts) = thread::scope(|scope| {
         let start = |client| {
-            let (random, ports, stop) = (Random::new(random.number()), &ports, &stop);
+            let random = Random::new(random.number());
+            let ports = &ports;
+            let stop = &stop;
             scope.spawn(move || count(client, ports, stop, throttle, random))
         };
         let clients: Vec<_> = (0..CLIENTS).map(start).collect();
@@ -127,7 +132,9 @@ fn cas_counter_is_exact_while_nodes_are_killed() {
         (kills.expect("nodes start again"), counts)
     });
     let sum = |of: fn(&ClientCounts) -> u64| counts.iter().map(of).sum::<u64>();
-    let (steps, conflicts, unknown) = (sum(|c| c.steps), sum(|c| c.conflicts), sum(|c| c.unknown));
+    let steps = sum(|c| c.steps);
+    let conflicts = sum(|c| c.conflicts);
+    let unknown = sum(|c| c.unknown);
     println!("{steps} steps, {conflicts} conditions that did not hold, {unknown} unknown outcomes, {kills} kills");
     for node in &cluster.nodes {
         let read = eventually("the counter is read", DEADLINE, || node.client().get("counter", false).done());

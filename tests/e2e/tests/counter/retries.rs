@@ -18,7 +18,9 @@ fn increment(
     throttle: &Throttle,
     all_steps: &AtomicU64,
 ) -> (u64, u64) {
-    let (mut steps, mut value, mut revision) = (0, 0, json!(0));
+    let mut steps = 0;
+    let mut value = 0;
+    let mut revision = json!(0);
     for attempt in (0_u64..).take_while(|_| !stop.load(Ordering::Relaxed)) {
         throttle.pace();
         let swap = json!({
@@ -31,11 +33,14 @@ fn increment(
         });
         let done = client.post("/txn", &format!("{name}-{attempt}"), &swap);
         if done["succeeded"] == true {
-            (steps, value, revision) = (steps + 1, value + 1, done["revision"].clone());
+            steps += 1;
+            value += 1;
+            revision = done["revision"].clone();
             all_steps.fetch_add(1, Ordering::Relaxed);
         } else {
             let now = &done["results"][0]["get"]["items"][0];
-            (value, revision) = (now["value"].as_u64().expect("a number"), now["mod_revision"].clone());
+            value = now["value"].as_u64().expect("a number");
+            revision = now["mod_revision"].clone();
         }
     }
     (steps, client.replayed)
@@ -44,7 +49,9 @@ fn increment(
 /// Returns the events before the put of `count/end`, and the number of connections. Also disconnects at random, often
 /// in the middle of a revision.
 fn watch_events(ports: &[u16], mut random: Random) -> (Vec<Value>, u64) {
-    let (mut seen, mut last_id, mut connections) = (Vec::new(), String::new(), 0);
+    let mut seen = Vec::new();
+    let mut last_id = String::new();
+    let mut connections = 0;
     let deadline = Instant::now() + ROUNDS_MAX * DURATION + 4 * DEADLINE;
     loop {
         assert!(Instant::now() < deadline, "the watch does not get beyond {last_id}");
@@ -69,11 +76,14 @@ fn retried_txns_are_applied_and_watched_once_while_nodes_are_killed() {
     let mut random = Random::new(seed);
     let mut cluster = Cluster::started("retries", 3);
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.api_port).collect();
-    let (stop, all_steps) = (AtomicBool::new(false), AtomicU64::new(0));
+    let stop = AtomicBool::new(false);
+    let all_steps = AtomicU64::new(0);
     let throttle = &Throttle::default();
     let (kills, counts, (seen, connections)) = thread::scope(|scope| {
         let start = |name| {
-            let (client, stop, all_steps) = (Client::new(&random.shuffled(ports.clone())), &stop, &all_steps);
+            let client = Client::new(&random.shuffled(ports.clone()));
+            let stop = &stop;
+            let all_steps = &all_steps;
             scope.spawn(move || increment(name, client, stop, throttle, all_steps))
         };
         let clients: Vec<_> = (0..CLIENTS).map(start).collect();

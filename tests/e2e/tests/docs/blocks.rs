@@ -49,7 +49,8 @@ fn check_json(text: &str) -> Result<(), String> {
 
 /// Whether `text` is consecutive lines of `file`, where they may all be indented or in a doc comment.
 fn is_excerpt(text: &str, file: &str) -> bool {
-    let (text, file): (Vec<_>, Vec<_>) = (text.lines().collect(), file.lines().collect());
+    let text: Vec<_> = text.lines().collect();
+    let file: Vec<_> = file.lines().collect();
     let matches = |window: &[&str]| {
         let margin = window[0].strip_suffix(text[0]).filter(|margin| ["", "//!", "///"].contains(&margin.trim()));
         let is_same = |margin| window.iter().zip(&text).all(|(a, b)| *a == format!("{margin}{b}").trim_end());

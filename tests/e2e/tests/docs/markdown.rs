@@ -35,13 +35,16 @@ impl Marker {
 
 /// The page's blocks, including those in lists and quotes, and the text outside of them.
 fn split(page: &str) -> (Vec<Block>, String) {
-    let (mut blocks, mut prose, mut previous) = (Vec::new(), String::new(), "");
+    let mut blocks = Vec::new();
+    let mut prose = String::new();
+    let mut previous = "";
     let mut lines = page.lines().zip(1..);
     while let Some((line, number)) = lines.next() {
         let content = line.trim_start_matches([' ', '>']);
         if content.starts_with("```") || content.starts_with("~~~") {
             let language = content.trim_start_matches(['`', '~']);
-            let (indent, opening) = (&line[..line.len() - content.len()], &line[..line.len() - language.len()]);
+            let indent = &line[..line.len() - content.len()];
+            let opening = &line[..line.len() - language.len()];
             let mut text = String::new();
             loop {
                 let (line, _) = lines.next().unwrap_or_else(|| panic!("the block in line {number} does not end"));

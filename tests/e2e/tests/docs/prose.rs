@@ -24,7 +24,8 @@ impl Help {
 
     /// Checks the subcommands and the flags in `arguments`.
     fn check(&mut self, arguments: &[&str]) -> Result<(), String> {
-        let (mut command, arguments) = (Vec::new(), arguments.strip_prefix(&["help"]).unwrap_or(arguments));
+        let mut command = Vec::new();
+        let arguments = arguments.strip_prefix(&["help"]).unwrap_or(arguments);
         for word in arguments.iter().take_while(|word| word.starts_with(|c: char| c.is_ascii_lowercase())) {
             if !self.of(&command)?.contains("\nCommands:\n") {
                 break;
@@ -59,7 +60,8 @@ fn arguments(line: &str) -> Option<Vec<&str>> {
 
 #[test]
 fn commands_that_are_not_run_exist() {
-    let (mut help, mut problems) = (Help::default(), Vec::new());
+    let mut help = Help::default();
+    let mut problems = Vec::new();
     for (path, page) in manual() {
         let mut lines = code_spans(&page);
         for block in blocks(&page).iter().filter(|block| matches!(block.marker, Some(Marker::TestedBy(_)))) {

@@ -56,7 +56,8 @@ fn transcript(text: &str) -> Vec<(String, String)> {
 
 /// Returns the script, and the `console` commands with their expected outputs. Command N prints to `$PRINTED/N`.
 fn script(blocks: &[Block]) -> (String, Vec<(String, String)>) {
-    let (mut script, mut steps) = (PRELUDE.to_owned(), Vec::new());
+    let mut script = PRELUDE.to_owned();
+    let mut steps = Vec::new();
     for Block { line, language, text, marker } in blocks {
         script += &format!("echo; echo '-- the block in line {line}'\n");
         if let Some(Marker::SentTo { method, path }) = marker {

@@ -58,7 +58,9 @@ pub struct TlsNode {
 
 impl TlsNode {
     pub fn start(test: &str, flags: &[&str]) -> Self {
-        let (mut cluster, authority, metrics_port) = (Cluster::new(test, 1), TestCa::new("first"), free_port());
+        let mut cluster = Cluster::new(test, 1);
+        let authority = TestCa::new("first");
+        let metrics_port = free_port();
         let dir = cluster.directory().path().to_owned();
         fs::write(dir.join("ca.pem"), authority.pem()).expect("the directory is writable");
         authority.issue("n1", 2999).write(&dir, "n1");

@@ -66,7 +66,8 @@ impl Fixture {
 
     /// The good client's latencies: a small write on a reused connection, and a 100 KiB write on a new connection.
     fn measure_good(&self, reused: &mut Box<dyn Stream>) -> [Vec<Duration>; 2] {
-        let (mut times, large) = ([Vec::new(), Vec::new()], document(100 << 10));
+        let mut times = [Vec::new(), Vec::new()];
+        let large = document(100 << 10);
         for _ in 0..ROUNDS {
             let started = Instant::now();
             assert_eq!(send(reused, "PUT", "/kv/small", Some(b"1")).expect("a response").status, 200);
@@ -87,8 +88,8 @@ impl Fixture {
             times.sort();
             format!("median {:.1?}, longest {:.1?}", times[times.len() / 2], times[times.len() - 1])
         });
-        let (peak, tls) =
-            (self.cluster.nodes[0].process().peak_mib(), if self.tls.is_some() { "TLS" } else { "plain" });
+        let peak = self.cluster.nodes[0].process().peak_mib();
+        let tls = if self.tls.is_some() { "TLS" } else { "plain" };
         println!(
             "{load}, {tls}: small write {reused}; 100 KiB on a new connection {new}; memory {} to {peak} MiB",
             self.before_mib
@@ -119,7 +120,8 @@ fn one_ip_exhausts_neither_memory_nor_connections() {
     let fixture = Fixture { port: cluster.nodes[0].api_port, cluster, tls: None, before_mib: 0 };
     // These connections have been idle longest, and have sent no request.
     let mut modest: Vec<_> = (0..20).map(|_| fixture.connect(GOOD)).collect();
-    let (value, upload) = (document(MIB), [upload_head(MIB), vec![b'1']].concat());
+    let value = document(MIB);
+    let upload = [upload_head(MIB), vec![b'1']].concat();
     let mut uploads = fixture.flood(60, &upload);
     eventually("the flood has exhausted its memory budget", DEADLINE, || {
         uploads.extend(fixture.flood(5, &upload));
@@ -173,10 +175,14 @@ fn memory_is_bounded_with_10000_idle_connections() {
 #[ignore = "it keeps the processors busy for seconds"]
 fn memory_is_bounded_in_a_handshake_flood() {
     let mut fixture = Fixture::new("overload-handshakes", true);
-    let (mut hello, mut reused, port) = (Vec::new(), fixture.connect(GOOD), fixture.port);
+    let mut hello = Vec::new();
+    let mut reused = fixture.connect(GOOD);
+    let port = fixture.port;
     // The same ClientHello each time: it costs the flood nothing, and the node a signature.
     session(fixture.tls.as_ref().expect("it has TLS")).write_tls(&mut hello).expect("a Vec grows");
-    let (is_done, responded, started) = (AtomicBool::new(false), AtomicU64::new(0), Instant::now());
+    let is_done = AtomicBool::new(false);
+    let responded = AtomicU64::new(0);
+    let started = Instant::now();
     let flood = || {
         while !is_done.load(Relaxed) && started.elapsed() < 2 * DEADLINE {
             let greet = |_| tcp(FLOOD, port).and_then(|mut client| client.write_all(&hello).map(|()| client)).ok();
@@ -186,7 +192,9 @@ fn memory_is_bounded_in_a_handshake_flood() {
         }
     };
     let times = thread::scope(|scope| {
-        (0..4).for_each(|_| drop(scope.spawn(flood)));
+        for _ in 0..4 {
+            scope.spawn(flood);
+        }
         pause(Duration::from_secs(1));
         let times = fixture.measure_good(&mut reused);
         is_done.store(true, Relaxed);
@@ -201,7 +209,8 @@ fn memory_is_bounded_in_a_handshake_flood() {
 #[ignore = "it sends 2 GiB"]
 fn memory_is_bounded_with_a_1_gib_body() {
     for mut fixture in Fixture::plain_and_tls("overload-body") {
-        let (mut reused, mut sender) = (fixture.connect(GOOD), fixture.connect(FLOOD));
+        let mut reused = fixture.connect(GOOD);
+        let mut sender = fixture.connect(FLOOD);
         let times = thread::scope(|scope| {
             scope.spawn(move || {
                 let piece = vec![b'1'; MIB];

@@ -56,7 +56,8 @@ fn loopback_accepts_a_foreign_host_only_by_san_grpc_or_client_cert() {
         assert_eq!(status("/kv", version).as_deref(), Ok("403"), "{version}");
     }
     assert_eq!(status("/kv", "--cert alice.pem --key alice-key.pem").as_deref(), Ok("200"));
-    let (members, grpc) = ("/etcdserverpb.Cluster/MemberList", "-H content-type:application/grpc --data-binary @empty");
+    let members = "/etcdserverpb.Cluster/MemberList";
+    let grpc = "-H content-type:application/grpc --data-binary @empty";
     assert_eq!(status(members, &format!("--http2 {grpc}")).as_deref(), Ok("200"));
     assert_eq!(status(members, &format!("--http1.1 {grpc}")).as_deref(), Ok("403"));
     authority.issue("db.example", 2999).write(&dir, "n1");
@@ -69,7 +70,8 @@ fn loopback_accepts_a_foreign_host_only_by_san_grpc_or_client_cert() {
 #[test]
 fn node_reports_https_urls_and_certificate_expiry() {
     let mut node = TlsNode::start("tls-reported", &[]);
-    let (port, url) = (node.port, format!("https://127.0.0.1:{}", node.port));
+    let port = node.port;
+    let url = format!("https://127.0.0.1:{}", node.port);
     for _ in 0..3 {
         let response = http::get(port, "/livez").expect("a response");
         assert_eq!((response.status, response.text()), (400, "this port speaks TLS: use https://\n"));
@@ -109,7 +111,8 @@ fn invalid_client_certificates_are_rejected_and_logged() {
 
 #[test]
 fn invalid_certificate_file_fails_startup() {
-    let (directory, authority) = (TestDir::new("tls-bad"), TestCa::new("first"));
+    let directory = TestDir::new("tls-bad");
+    let authority = TestCa::new("first");
     let [cert, _] = authority.issue("a", 2999).write(directory.path(), "a");
     let [old, old_key] = authority.issue("b", 2001).write(directory.path(), "b");
     for (cert, why) in [(cert.as_str(), "does not match"), (&old, "expired on 2001"), ("missing", "cannot be read")] {
@@ -140,7 +143,8 @@ fn half_close_pipelining_and_shutdown_work_over_tls() {
     assert_eq!(send(&mut open(), "PUT", "/kv/a", Some(&document(20 << 20))).expect("a response").status, 413);
 
     // HTTP/2 without ALPN: the server's first frame is SETTINGS.
-    let (mut client, mut frame) = (open(), [0; 9]);
+    let mut client = open();
+    let mut frame = [0; 9];
     for piece in [&b"PR"[..], b"I * HTTP/2.0\r\n\r\nSM\r\n\r\n"] {
         client.write_all(piece).expect("it is connected");
     }
@@ -154,7 +158,8 @@ fn half_close_pipelining_and_shutdown_work_over_tls() {
         assert!(Response::read(&mut client).expect("a response").body.len() >= 1 << 20);
     }
 
-    let (mut silent, mut uploading) = (tcp(1, node.port).expect("it listens"), open());
+    let mut silent = tcp(1, node.port).expect("it listens");
+    let mut uploading = open();
     let request = http::request("PUT", "/kv/b", Some(b"12"));
     uploading.write_all(&request[..request.len() - 1]).expect("it is connected");
     assert_eq!(send(&mut open(), "GET", "/livez", None).expect("a response").status, 200);
@@ -169,15 +174,21 @@ fn half_close_pipelining_and_shutdown_work_over_tls() {
 #[test]
 fn ca_and_certificate_rotation_under_load_fails_no_request() {
     let node = TlsNode::start("tls-change", &["--client-cert-auth"]);
-    let (dir, port, old, new) = (&node.dir, node.port, &node.authority, TestCa::new("second"));
+    let dir = &node.dir;
+    let port = node.port;
+    let old = &node.authority;
+    let new = TestCa::new("second");
     let both = old.pem() + &new.pem();
     let old_client = config(&both, Some(&old.issue("a", 2999)));
     let new_client = config(&both, Some(&new.issue("b", 2999)));
     let only_new = config(&new.pem(), Some(&new.issue("c", 2999)));
     let accepted =
         |config| connect(1, port, Some(config)).and_then(|mut client| send(&mut client, "GET", "/livez", None));
-    let (has_moved, is_done, responded) = (AtomicBool::new(false), AtomicBool::new(false), AtomicU64::new(0));
-    let (started, mut lasting) = (Instant::now(), connect(1, port, Some(&old_client)).expect("a handshake"));
+    let has_moved = AtomicBool::new(false);
+    let is_done = AtomicBool::new(false);
+    let responded = AtomicU64::new(0);
+    let started = Instant::now();
+    let mut lasting = connect(1, port, Some(&old_client)).expect("a handshake");
     thread::scope(|scope| {
         scope.spawn(|| {
             while !is_done.load(Relaxed) && started.elapsed() < 2 * DEADLINE {
@@ -212,14 +223,17 @@ fn ca_and_certificate_rotation_under_load_fails_no_request() {
 
 #[test]
 fn etcds_flags_restrict_as_in_etcd() {
-    let (directory, authority) = (TestDir::new("tls-etcd"), TestCa::new("first"));
+    let directory = TestDir::new("tls-etcd");
+    let authority = TestCa::new("first");
     let dir = directory.path();
     fs::write(dir.join("ca.pem"), authority.pem()).expect("the directory is writable");
     for name in ["n1", "good", "other"] {
         authority.issue(name, 2999).write(dir, name);
     }
     let start = |name: &str, flags: &str| {
-        let (mut command, plain, port) = (quorate(), free_port(), free_port());
+        let mut command = quorate();
+        let plain = free_port();
+        let port = free_port();
         command.current_dir(dir).args(["--dialect=etcd", "--name", name, "--listen-peer-urls=http://127.0.0.1:0"]);
         command.arg(format!("--listen-client-urls=http://127.0.0.1:{plain},https://127.0.0.1:{port}"));
         command.args(["--heartbeat-interval=20", "--election-timeout=200"]).args(flags.split_whitespace());
@@ -246,7 +260,8 @@ fn etcds_flags_restrict_as_in_etcd() {
     assert!(curl(dir, port, "/livez", "--insecure --tls-max 1.2").is_err());
 
     // The certificate that etcd has generated is recognized by its subject, and left alone.
-    let (fixtures, mut params) = (dir.join("c.etcd/fixtures/client"), rcgen::CertificateParams::default());
+    let fixtures = dir.join("c.etcd/fixtures/client");
+    let mut params = rcgen::CertificateParams::default();
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(rcgen::DnType::OrganizationName, "etcd");
     let etcds = params.self_signed(&rcgen::KeyPair::generate().expect("a key")).expect("a certificate").pem();

@@ -197,7 +197,9 @@ pub fn a_watch_resumes_and_is_bounded(page: &UiPage, api: &ApiClient) {
     assert_eq!(rows(page), 2);
 
     page.click("pause");
-    (0..8).for_each(|_| api.put_many("jobs/", 0..100));
+    for _ in 0..8 {
+        api.put_many("jobs/", 0..100);
+    }
     page.click("pause");
     page.shows("watch-state", "Too many changes");
     page.shows("changes", "are not shown");

@@ -22,7 +22,9 @@ fn the_page_works_in_chromium() {
     let mut cluster = Cluster::new("ui", 3);
     // A browser can load a small machine enough to cause elections.
     cluster.flags = ["--election-timeout-min-ms=1000", "--election-timeout-max-ms=1500"].map(String::from).into();
-    (0..3).for_each(|index| cluster.start(index));
+    for index in 0..3 {
+        cluster.start(index);
+    }
     cluster.wait_leader();
     let api = ApiClient(cluster.nodes[1].api_port);
     let root = format!("http://127.0.0.1:{}", cluster.nodes[0].api_port);
@@ -91,7 +93,9 @@ fn the_graphs_show_the_past_of_all_nodes(page: &UiPage, cluster: &Cluster) {
     let apis = Vec::from_iter(cluster.nodes.iter().map(|node| ApiClient(node.api_port)));
     let load = || {
         for (weight, api) in apis.iter().enumerate() {
-            (0..=weight).for_each(|_| api.put("counter", "1"));
+            for _ in 0..=weight {
+                api.put("counter", "1");
+            }
             api.value("counter");
         }
     };
@@ -164,7 +168,9 @@ fn nodes_die_and_return(page: &UiPage, cluster: &mut Cluster) {
     page.shows("gone", "try n2 or n3");
     page.shows("state", "No response");
 
-    (0..3).for_each(|index| cluster.start(index));
+    for index in 0..3 {
+        cluster.start(index);
+    }
     page.shows("state", "Healthy");
     assert_eq!(page.0.text("gone"), "");
     cluster.put(1, "returned", "true");

@@ -15,7 +15,9 @@ pub fn folders_have_bounded_counts(page: &UiPage, api: &ApiClient) {
     has_count("many/", "120");
     api.put("many/nested/key", "1");
     has_count("many/", "121");
-    (0..101).for_each(|batch| api.put_many(&format!("bulk/{batch:03}/"), 0..100));
+    for batch in 0..101 {
+        api.put_many(&format!("bulk/{batch:03}/"), 0..100);
+    }
     has_count("bulk/", "10,000+");
 }
 

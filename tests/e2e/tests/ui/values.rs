@@ -10,7 +10,8 @@ const POD_KEY: &str = "/registry/pods/shop/web-0";
 
 /// A length-delimited protobuf field.
 fn field(number: u8, content: &[u8]) -> Vec<u8> {
-    let (mut bytes, mut length) = (vec![number << 3 | 2], content.len());
+    let mut bytes = vec![number << 3 | 2];
+    let mut length = content.len();
     while length >= 0x80 {
         bytes.push(length as u8 | 0x80);
         length >>= 7;
