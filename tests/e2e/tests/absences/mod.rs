@@ -4,6 +4,7 @@
 
 mod cycles;
 mod features;
+mod parallel_bindings;
 mod source;
 
 use std::fs;
