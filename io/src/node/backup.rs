@@ -284,7 +284,7 @@ async fn restore_into(
     // Creating the log assigns the directory to the new identity.
     let readers = Jobs::start(disk, "log reads");
     let (durable, _) = OrderedWatch::channel(None::<LogId>);
-    let log_dir = LogDir { disk: disk, jobs: &readers, path: dir, reserve: &reserve };
+    let log_dir = LogDir { disk, jobs: &readers, path: dir, reserve: &reserve };
     let log = log_store::open(log_dir, config.log, fresh, None, durable).await.map_err(StartError::from)?;
     log.store.close().await.map_err(|error| StartError::Io { path: dir.to_owned(), error })?;
     Ok(Restored { cluster_id: record.cluster_id(), node_id: fresh.node_id, pairs })

@@ -93,7 +93,7 @@ impl Consensus {
         let raft = raft.map_err(|error| error.to_string())?;
         let metrics = raft.metrics();
         let server_metrics = raft.server_metrics();
-        let (sender, soft_states) = OrderedWatch::channel(SoftState::new(&*server_metrics.borrow_watched()));
+        let (sender, soft_states) = OrderedWatch::channel(SoftState::new(&server_metrics.borrow_watched()));
         drop(Runtime::spawn(publish_soft_states(server_metrics.clone(), sender)));
         Ok(Self { raft, metrics, server_metrics, soft_states })
     }
@@ -121,7 +121,7 @@ impl Consensus {
 
     /// The current leader and membership.
     pub(crate) fn soft_state(&self) -> SoftState {
-        SoftState::new(&*self.server_metrics.borrow_watched())
+        SoftState::new(&self.server_metrics.borrow_watched())
     }
 
     /// The leader, as far as this node knows.
@@ -424,7 +424,7 @@ impl SoftState {
 /// every append, which must not wake all watchers.
 async fn publish_soft_states(mut metrics: ServerMetricsWatch, sender: SenderOf<SoftState>) {
     loop {
-        let state = SoftState::new(&*metrics.borrow_and_update());
+        let state = SoftState::new(&metrics.borrow_and_update());
         sender.send_if_different(state);
         if metrics.changed().await.is_err() {
             return;

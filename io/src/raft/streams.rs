@@ -21,6 +21,7 @@ const RETAIN_FOR: Duration = Duration::from_millis(500);
 const HEARTBEATS: u32 = 3;
 
 /// The append streams of a node. Clones share them.
+#[derive(Clone)]
 pub(crate) struct AppendStreams(Arc<Mutex<FollowerTable>>);
 
 struct FollowerTable {
@@ -54,12 +55,6 @@ pub(crate) struct AppendStreamGuard {
     all: AppendStreams,
     to: NodeId,
     stream_id: u64,
-}
-
-impl Clone for AppendStreams {
-    fn clone(&self) -> Self {
-        Self(self.0.clone())
-    }
 }
 
 fn next_index(last: Option<LogId>) -> u64 {

@@ -6,7 +6,6 @@
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
-    clippy::disallowed_macros,
     reason = "this is the seam to which clippy.toml refers all other code"
 )]
 

@@ -38,6 +38,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The snapshots that are being sent, or were recently interrupted. Clones share them.
 #[derive(Debug)]
+#[derive(Clone, Default)]
 pub(crate) struct SnapshotSends {
     snapshots: Arc<Mutex<Vec<SentSnapshot>>>,
     offered: Arc<Mutex<Option<SnapshotOffer>>>,
@@ -75,18 +76,6 @@ impl SentSnapshot {
 pub(crate) struct SendGuard {
     all: SnapshotSends,
     number: u64,
-}
-
-impl Clone for SnapshotSends {
-    fn clone(&self) -> Self {
-        Self { snapshots: self.snapshots.clone(), offered: self.offered.clone(), credit: self.credit.clone() }
-    }
-}
-
-impl Default for SnapshotSends {
-    fn default() -> Self {
-        Self { snapshots: Arc::default(), offered: Arc::default(), credit: Arc::default() }
-    }
 }
 
 impl SnapshotSends {

@@ -615,7 +615,7 @@ impl RaftLogStorage<Types> for LogStore {
         // Needs no flush of its own: it is written with the next one.
         state.push(Record::Committed(committed), None);
         let flushed = self.shared.flush_in_memory(&mut state);
-        debug_assert!(flushed.is_empty(), "an in-memory log has no pending waiters");
+        assert!(flushed.is_empty(), "an in-memory log has no pending waiters");
         Ok(())
     }
 
