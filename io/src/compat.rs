@@ -31,3 +31,15 @@ impl<P: Platform> Node<P> {
         self.fanout_query(topic, body, timeout).await
     }
 }
+
+/// These futures were `Sync` in a release, and a program may rely on that.
+const _: fn(&Node, &crate::View) = |node, view| {
+    fn is_sync(_: impl Sync) {}
+
+    is_sync(node.ready());
+    is_sync(node.stopped());
+    is_sync(node.newcomer_at(&[]));
+    is_sync(node.query(view, |_| ()));
+    is_sync(node.applied().changed());
+    is_sync(node.leadership().changed());
+};

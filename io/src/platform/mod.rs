@@ -17,6 +17,7 @@ use futures_util::future::BoxFuture;
 pub use openraft_rt::watch::{Watch, WatchReceiver, WatchSender};
 pub use openraft_rt::{AsyncRuntime, Instant, Select2, Select3};
 use quorate_core::disk::Disk;
+use sync_wrapper::SyncFuture;
 
 pub use self::dyn_disk::{DynDisk, DynFile, DynLock, DynWake};
 pub use self::dyn_net::{DynListener, DynNet, DynRead, DynWrite};
@@ -129,7 +130,7 @@ impl DynPlatform {
     }
 
     /// See [`Spawner::ended`].
-    pub(crate) fn ended(&self) -> BoxFuture<'_, ()> {
-        self.spawner.ended()
+    pub(crate) fn ended(&self) -> impl Future<Output = ()> + Sync {
+        SyncFuture::new(self.spawner.ended())
     }
 }

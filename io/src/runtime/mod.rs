@@ -26,6 +26,7 @@ use openraft_rt::mpsc::{Mpsc, MpscReceiver, TryRecvError};
 use openraft_rt::{AsyncRuntime, Instant, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
 use rand::Rng;
+use sync_wrapper::SyncFuture;
 
 pub(crate) use self::task::downcast;
 pub use self::task::{JoinError, JoinHandle};
@@ -139,7 +140,7 @@ impl AsyncRuntime for Runtime {
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        task::spawn_blocking(Box::new(move || Box::new(work())))
+        SyncFuture::new(task::spawn_blocking(Box::new(move || Box::new(work()))))
     }
 
     fn is_panic(error: &JoinError) -> bool {

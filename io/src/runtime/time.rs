@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Either};
 use pin_project_lite::pin_project;
+use sync_wrapper::SyncFuture;
 use tokio::task::coop;
 
 use super::executor;
@@ -117,14 +118,14 @@ pin_project! {
     /// Completes at a deadline. On tokio it does not allocate.
     pub struct Sleep {
         #[pin]
-        timer: Either<BoxFuture<'static, ()>, tokio::time::Sleep>,
+        timer: Either<SyncFuture<BoxFuture<'static, ()>>, tokio::time::Sleep>,
     }
 }
 
 impl Sleep {
     pub(super) fn lasting(duration: Duration) -> Self {
         let timer = match executor() {
-            Some(executor) => Either::Left(executor.sleep(duration)),
+            Some(executor) => Either::Left(SyncFuture::new(executor.sleep(duration))),
             None => Either::Right(tokio::time::sleep(duration)),
         };
         Self { timer }
@@ -132,7 +133,7 @@ impl Sleep {
 
     pub(super) fn until(deadline: Moment) -> Self {
         let timer = match executor() {
-            Some(executor) => Either::Left(executor.sleep_until(deadline)),
+            Some(executor) => Either::Left(SyncFuture::new(executor.sleep_until(deadline))),
             None => Either::Right(tokio::time::sleep_until(deadline.to_tokio())),
         };
         Self { timer }
