@@ -9,10 +9,11 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use futures_util::FutureExt;
 use futures_util::future::Shared;
+use openraft_rt::Instant;
 use quorate::Reason;
+use quorate::inside::Moment;
 
 use super::Store;
-use super::backend::Stopwatch;
 use super::entry::{IntoValue, LeaseId, bytes_of};
 use super::error::{Error, Result};
 use super::tasks::unless;
@@ -60,14 +61,13 @@ impl Store {
     /// # Errors
     /// See [`Error`]. After [`Error::Unknown`] a lease may exist, which has no keys and expires. A retry is harmless.
     pub async fn lease(&self, ttl: Duration) -> Result<Lease> {
-        let clock = self.backend.stopwatch();
+        let mut sent = Moment::now();
         let ttl_s = ttl.as_secs().saturating_add((ttl.subsec_nanos() > 0).into());
         let (id, ttl_s) = self.backend.grant(ttl_s.try_into().unwrap_or(i64::MAX)).await?;
         let ttl = Duration::from_secs(ttl_s.unsigned_abs());
-        let mut sent = Duration::ZERO;
         // The TTL counts from some time after a request was sent, and the grant may have waited for a leader.
-        if clock() > ttl / RENEWALS_PER_TTL {
-            sent = clock();
+        if sent.elapsed() > ttl / RENEWALS_PER_TTL {
+            sent = Moment::now();
             if !self.backend.renew(id).await.map_err(service::Error::after_write)? {
                 return Err(Error::Unknown(Reason::Timeout));
             }
@@ -76,7 +76,7 @@ impl Store {
         let (release, released) = oneshot::channel();
         let store = self.clone();
         self.spawn(async move {
-            let ended = unless(released, store.keep_alive(id, ttl, clock, sent)).await;
+            let ended = unless(released, store.keep_alive(id, ttl, sent)).await;
             drop(alive);
             // Also after a long outage: the lease does not expire while there is no leader.
             if !matches!(ended, Err(Err(oneshot::Canceled))) {
@@ -86,18 +86,21 @@ impl Store {
         Ok(Lease { store: self.clone(), id: LeaseId(id), ttl, lost: lost.shared(), release: Some(release) })
     }
 
-    /// Renews a lease whose last request was `sent` at this time of `clock`. Returns when the lease may have expired.
-    async fn keep_alive(&self, id: i64, ttl: Duration, clock: Stopwatch, mut sent: Duration) {
+    /// Renews a lease whose last request was `sent` at this time. Returns when the lease may have expired.
+    async fn keep_alive(&self, id: i64, ttl: Duration, mut sent: Moment) {
         loop {
             let renewal = async {
-                self.sleep((sent + ttl / RENEWALS_PER_TTL).saturating_sub(clock())).await;
+                self.sleep((sent + ttl / RENEWALS_PER_TTL).saturating_duration_since(Moment::now())).await;
                 self.retry(|| {
-                    let sent = clock();
+                    let sent = Moment::now();
                     self.backend.renew(id).map(move |exists| Ok(exists?.then_some(sent)))
                 })
                 .await
             };
-            match self.timeout((sent + ttl - ttl / MARGINS_PER_TTL).saturating_sub(clock()), renewal).await {
+            match self
+                .timeout((sent + (ttl - ttl / MARGINS_PER_TTL)).saturating_duration_since(Moment::now()), renewal)
+                .await
+            {
                 Some(Ok(Some(renewed))) => sent = renewed,
                 _ => return,
             }

@@ -1,11 +1,10 @@
 //! The handle of the program that embeds the store: a third API over the service, beside REST and gRPC.
 //!
 //! ```text
-//! Store, Lease, Lock, Watch ─► dyn Backend ─► service::Service
+//! Store, Lease, Lock, Watch ─► Backend ─► service::Service
 //! ```
 //!
-//! [`backend`] erases the platform, so an application has no type parameter and is compiled once for both production
-//! and the simulator. No other file here may use tokio.
+//! Applications also run in the simulator, so no file here may use tokio.
 
 mod admin;
 mod backend;
@@ -46,7 +45,7 @@ use crate::service;
 /// [`Lease`], [`Lock`], stream and [task](Self::spawn) counts as one.
 #[derive(Clone)]
 pub struct Store {
-    backend: Arc<dyn Backend>,
+    backend: Arc<Backend>,
     instance: Arc<dyn Instance>,
     consistency: Consistency,
     /// The number of dropped leases that are not revoked yet.
@@ -68,7 +67,7 @@ pub trait Instance: Send + Sync {
 impl Store {
     pub(crate) fn new(service: &service::Service, instance: Arc<dyn Instance>) -> Self {
         Self {
-            backend: Arc::new(service.as_application()),
+            backend: Arc::new(Backend { service: service.as_application() }),
             instance,
             consistency: Consistency::Linearizable,
             releases: Arc::default(),

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
-use quorate::inside::lock;
+use openraft_rt::AsyncRuntime;
+use quorate::inside::{Runtime, lock};
 use quorate::{Fence, StopError};
 
 use super::Store;
@@ -21,7 +22,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
 impl Store {
     /// Sleeps by the node's clock. Unlike tokio's timers, this also works in the simulator.
     pub fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send + use<> {
-        self.backend.sleep(duration.min(SLEEP_MAX))
+        Runtime::sleep(duration.min(SLEEP_MAX)).boxed()
     }
 
     /// Runs a future for at most this long; `None` if the time ran out. A write that is cancelled in this way may still
@@ -34,7 +35,7 @@ impl Store {
     /// simulator. Like a handle, the task keeps the node running.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let store = self.clone();
-        self.backend.spawn(Box::pin(async move { _ = unless(store.instance.tasks_end(), task).await }));
+        drop(Runtime::spawn(async move { _ = unless(store.instance.tasks_end(), task).await }));
     }
 
     /// Runs `task` while this node is the Raft leader, drops it when the leadership ends, and calls it again when the
