@@ -301,10 +301,12 @@ impl fmt::Display for Outcome {
                 version.map_or(Ok(()), |v| write!(f, " version {v}"))
             }
             Self::Delete { revision, deleted: true } => write!(f, "revision {revision}"),
-            Self::Delete { revision, deleted: false } => write!(f, "nothing there at revision {revision}"),
-            Self::Missed { revision, mod_revision: None } => write!(f, "missed: nothing there at revision {revision}"),
+            Self::Delete { revision, deleted: false } => write!(f, "no such key at revision {revision}"),
+            Self::Missed { revision, mod_revision: None } => {
+                write!(f, "condition failed: no key at revision {revision}")
+            }
             Self::Missed { revision, mod_revision: Some(at) } => {
-                write!(f, "missed: it is @{at} at revision {revision}")
+                write!(f, "condition failed: the key is @{at} at revision {revision}")
             }
             Self::Get { revision, item: None } => write!(f, "nothing at revision {revision}"),
             Self::Get { revision, item: Some(item) } => write!(f, "{item} at revision {revision}"),

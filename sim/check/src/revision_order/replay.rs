@@ -184,8 +184,8 @@ impl<'a> ReplayedStore<'_, 'a> {
             let state = self.keys.get(key);
             let actual = match state {
                 Some(KeyState { value: Some(value), mod_revision, .. }) => format!("{key}={value}@{mod_revision}"),
-                Some(KeyState { value: None, mod_revision, .. }) => format!("nothing there, as of {mod_revision}"),
-                None => "nothing there".to_owned(),
+                Some(KeyState { value: None, mod_revision, .. }) => format!("no such key, as of {mod_revision}"),
+                None => "no such key".to_owned(),
             };
             let explanation = format!("#{index} saw {item} at revision {revision}, which had {actual}");
             return Err(Violation::new(READ_STATE, explanation, self.involved(key, index)));

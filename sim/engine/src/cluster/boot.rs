@@ -123,7 +123,7 @@ impl NodeBoot {
     /// Records that the process has exited on its own.
     fn record_exit(&self, explained: Option<ExitCause>, what: impl Fn() -> String) {
         if self.trace.is_recording() {
-            self.detail("process over", &what());
+            self.detail("process exit", &what());
         }
         let Some(exit_cause) = explained else {
             self.monitor.report(Violation::new(NO_SPONTANEOUS_STOP, what(), vec![]));

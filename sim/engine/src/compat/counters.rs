@@ -29,6 +29,16 @@ pub(crate) fn current_name(name: &str) -> &str {
         "memories lost" => "in-memory states lost",
         "operations refused for want of space" => "operations rejected for lack of space",
         "look-ups that failed" => "failed DNS lookups",
+        "outsiders as they were" => "minority nodes left unhealed",
+        "outsiders dead" => "minority nodes killed",
+        "outsiders off" => "minority nodes powered off",
+        "outsiders paused" => "minority nodes paused",
+        "outsiders cut off" => "minority nodes isolated",
+        "outsiders deaf" => "minority nodes that cannot receive",
+        "outsiders mute" => "minority nodes that cannot send",
+        "outsiders behind a firewall" => "minority nodes behind a firewall",
+        "outsiders with a slow disk" => "minority nodes with a slow disk",
+        "outsiders with a full disk" => "minority nodes with a full disk",
         _ => name,
     }
 }

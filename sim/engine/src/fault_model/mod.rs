@@ -118,10 +118,10 @@ impl FaultModel {
             return suppressed("the cluster is not bootstrapped yet");
         }
         if self.is_wiped(node) {
-            return suppressed("a wiped node has promised nothing yet");
+            return suppressed("a wiped node has no durable state yet");
         }
         if !self.tolerates(drives, node) {
-            return suppressed("more than a minority would be damaged");
+            return suppressed("more than a minority would be corrupt");
         }
         let regions = match place {
             Place::Log | Place::RunningLog => sealed(drive),
@@ -129,7 +129,7 @@ impl FaultModel {
             Place::Store | Place::RunningStore => store_files(drive),
         };
         if regions.is_empty() {
-            return suppressed("there is nothing that may be damaged");
+            return suppressed("no data is eligible for corruption");
         }
         let at = (pick % regions.len() as u64) as usize;
         let target = (regions[at].path.clone(), regions[at].start);

@@ -126,5 +126,5 @@ fn corrupt(cluster: &SimCluster, index: usize, place: Place, rot: Rot, pick: u64
     let done = cluster.fault_model.corrupt(&cluster.drives(), node, place, rot, pick);
     let at = global_now();
     let subject = done.err().unwrap_or("done");
-    cluster.world.trace().event(Event { at, node, kind: "damage", subject, numbers: [0, 0], payload: &[] });
+    cluster.world.trace().event(Event { at, node, kind: "corruption", subject, numbers: [0, 0], payload: &[] });
 }

@@ -114,16 +114,16 @@ impl PermanentFault {
     /// The name of the fault's class, for statistics.
     pub fn class(self) -> &'static str {
         match self {
-            Self::AsItWas => "outsiders as they were",
-            Self::Dead => "outsiders dead",
-            Self::Off => "outsiders off",
-            Self::Paused => "outsiders paused",
-            Self::CutOff => "outsiders cut off",
-            Self::Deaf => "outsiders deaf",
-            Self::Mute => "outsiders mute",
-            Self::Walled => "outsiders behind a firewall",
-            Self::Slow(_) => "outsiders with a slow disk",
-            Self::Full => "outsiders with a full disk",
+            Self::AsItWas => "minority nodes left unhealed",
+            Self::Dead => "minority nodes killed",
+            Self::Off => "minority nodes powered off",
+            Self::Paused => "minority nodes paused",
+            Self::CutOff => "minority nodes isolated",
+            Self::Deaf => "minority nodes that cannot receive",
+            Self::Mute => "minority nodes that cannot send",
+            Self::Walled => "minority nodes behind a firewall",
+            Self::Slow(_) => "minority nodes with a slow disk",
+            Self::Full => "minority nodes with a full disk",
         }
     }
 }

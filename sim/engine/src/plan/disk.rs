@@ -327,7 +327,11 @@ impl fmt::Display for DiskFault {
                 write!(f, "fail {act:?} {nth} of {what} at {victim}, {linger_ms} ms later a {then}")
             }
             Self::Full { victim, room_kib, restart } => {
-                write!(f, "disk of {victim} full but for {room_kib} KiB{}", if *restart { ", restarted" } else { "" })
+                write!(
+                    f,
+                    "disk of {victim} full except for {room_kib} KiB{}",
+                    if *restart { ", restarted" } else { "" }
+                )
             }
             Self::Slow { victim, factor } => write!(f, "disk of {victim} takes {factor} times as long"),
             Self::SlowSyncs { victim, class, ms } => write!(f, "syncs of {class:?} at {victim} take {ms} ms longer"),
@@ -335,16 +339,16 @@ impl fmt::Display for DiskFault {
                 write!(f, "{rot:?} in {place:?} of {victim}, pick {pick:016x}")?;
                 match place {
                     Place::RunningLog | Place::RunningStore => Ok(()),
-                    _ => write!(f, ", behind a {}", crash(power)),
+                    _ => write!(f, ", with a {}", crash(power)),
                 }
             }
             Self::LoseWrite { victim, elsewhere, nth } => {
                 let what = if *elsewhere { "misdirect" } else { "lose" };
                 write!(f, "{what} a block of sync {nth} of the store of {victim}")
             }
-            Self::Wipe { victim } => write!(f, "{victim} loses its disk"),
+            Self::Wipe { victim } => write!(f, "wipe the disk of {victim}"),
             Self::CrashPoint { victim, point, nth, power } => {
-                write!(f, "{} at {victim} {}, time {nth}", crash(power), point.name)
+                write!(f, "{} at {victim} {}, occurrence {nth}", crash(power), point.name)
             }
         }
     }

@@ -63,12 +63,12 @@ impl MemberFault {
 impl fmt::Display for MemberFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Restart(victim) => write!(f, "restart {victim} in good order"),
+            Self::Restart(victim) => write!(f, "restart {victim} gracefully"),
             Self::Remove(victim) => write!(f, "remove {victim} from the cluster"),
             Self::Replace(node) => write!(f, "replace n{node} if it is lost"),
-            Self::Transfer(node) => write!(f, "have n{node} lead"),
-            Self::Move(victim) => write!(f, "{victim} gets another address"),
-            Self::MoveAll => f.write_str("everybody gets another address"),
+            Self::Transfer(node) => write!(f, "transfer leadership to n{node}"),
+            Self::Move(victim) => write!(f, "change the address of {victim}"),
+            Self::MoveAll => f.write_str("change the addresses of all nodes"),
         }
     }
 }

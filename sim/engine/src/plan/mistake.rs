@@ -124,20 +124,20 @@ impl fmt::Display for Mistake {
         match self {
             Self::Restore { node, power } => {
                 let ends = if *power { "power" } else { "process" };
-                write!(f, "take a snapshot of the disk of n{node}, end its {ends}, and put it back")
+                write!(f, "take a snapshot of the disk of n{node}, end its {ends}, and restore it")
             }
-            Self::Copy { node, running: true } => write!(f, "start a copy of the disk of n{node}, which runs"),
+            Self::Copy { node, running: true } => write!(f, "start a copy of the disk of n{node} while it runs"),
             Self::Copy { node, running: false } => write!(f, "stop n{node}, copy its disk, and start both"),
             Self::Clone { from, to } => write!(f, "n{to} is a clone of n{from}, which has no cluster yet"),
-            Self::ForceFlag => f.write_str("--force-new-cluster is in everybody's environment"),
+            Self::ForceFlag => f.write_str("--force-new-cluster is set on all nodes"),
             Self::Staging { machines, listed, same_token } => {
                 write!(f, "a list of {machines} other machines, with {}, names n{listed}", token(*same_token))
             }
             Self::Join { settled, same_token } => {
                 let who = if *settled { "with a cluster of its own" } else { "without a cluster" };
-                write!(f, "a machine {who}, with {}, is told to join", token(*same_token))
+                write!(f, "a machine {who}, with {}, tries to join", token(*same_token))
             }
-            Self::Remove { node } => write!(f, "ask for the removal of n{node}, which the quorum needs"),
+            Self::Remove { node } => write!(f, "request the removal of n{node}, which the quorum needs"),
         }
     }
 }

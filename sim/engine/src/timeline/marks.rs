@@ -44,7 +44,7 @@ pub(super) fn mark(event: &Recorded) -> Option<EventMark> {
     let (group, kind, text, weight) = match event.kind {
         "process boot" => ("process", "boot", "process starts".to_owned(), 2),
         "process up" => ("process", "up", "node runs".to_owned(), 2),
-        "process over" => ("process", "over", event.subject.clone(), 2),
+        "process exit" => ("process", "over", event.subject.clone(), 2),
         "process kill" => ("process", "kill", "process killed".to_owned(), 2),
         "process unpowered" => ("process", "power loss", "the power fails".to_owned(), 2),
         "process pause" => ("process", "pause", "process paused".to_owned(), 2),
@@ -75,7 +75,7 @@ pub(super) fn mark(event: &Recorded) -> Option<EventMark> {
         }
         "disk wipe" => ("disk", "wipe", "disk wiped".to_owned(), 2),
         "disk stall" => ("disk", "stall", format!("disk stalls for {} ms", a / 1_000_000), 2),
-        "disk damage" => ("disk", "corruption", format!("{} in {of}: {b} B from {a}", payload()), 2),
+        "disk corruption" => ("disk", "corruption", format!("{} in {of}: {b} B from {a}", payload()), 2),
         "disk lost" => ("disk", "corruption", format!("a block of {of} at {a} was lost or misdirected"), 2),
         "disk evict" => ("disk", "evict", "cache dropped".to_owned(), 0),
         "net connect" => ("net", "connect", format!("connection from n{a}"), 0),
@@ -99,7 +99,7 @@ pub(super) fn mark(event: &Recorded) -> Option<EventMark> {
             ("log", kind, format!("{kind} {}", event.subject), if a < 2 || b == 1 { 2 } else { 1 })
         }
         "fault heal" => ("fault", "heal", "everything heals".to_owned(), 2),
-        "damage" => ("fault", "corruption", format!("corruption: {}", event.subject), 1),
+        "corruption" => ("fault", "corruption", format!("corruption: {}", event.subject), 1),
         _ => return None,
     };
     let text = shorten(&collapse_runs(&text), TEXT_CHARS_MAX);

@@ -391,7 +391,7 @@ impl DiskState {
             offset: *first,
             len,
         });
-        self.event(now, "disk damage", &path.to_string_lossy(), [*first, len], how.name().as_bytes());
+        self.event(now, "disk corruption", &path.to_string_lossy(), [*first, len], how.name().as_bytes());
         changed
     }
 
