@@ -68,7 +68,7 @@
 //!
 //! # What is simulated
 //!
-//! No production code is mocked. The simulator implements the three interfaces of [`quorate::inside::Platform`] and
+//! No production code is mocked. The simulator implements the runtime, the disk and the network, and
 //! runs everything above them unchanged:
 //!
 //! ```text

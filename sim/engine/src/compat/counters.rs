@@ -2,6 +2,20 @@
 
 pub(crate) fn current_name(name: &str) -> &str {
     match name {
+        "copied disks that were not allowed" => "disk copies skipped by the fault model",
+        "snapshots that nobody would have missed anything in" => "disk snapshots that no peer could detect as stale",
+        "disks put back to a snapshot" => "disks restored from a snapshot",
+        "clusters that were begun again because of a clone" => "clusters bootstrapped again because of a clone",
+        "refused removals that cost the quorum" => "removals rejected to preserve the quorum",
+        "removed nodes that joined again under their id" => "removed nodes that rejoined under their id",
+        "nodes that were told of the others after their store was damaged" => {
+            "nodes given join addresses after store corruption"
+        }
+        "damage done" => "corruptions injected",
+        "damaged nodes that stopped" => "nodes that stopped on corruption",
+        "restored disks that were refused" => "restored disks rejected",
+        "clones that were refused" => "clones rejected",
+        "nodes refused for a copy of their disk" => "nodes rejected for a copied disk",
         "cores that served alone" => "healthy quorums that served alone",
         "nodes that no leader reaches and that say so" => "leaderless nodes that reported not ready",
         "machines that got another address" => "address changes",

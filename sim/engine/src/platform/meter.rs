@@ -115,7 +115,7 @@ pub(crate) fn unmetered<T>(check: impl FnOnce() -> T) -> T {
     value
 }
 
-/// See [`quorate::inside::Platform::ROW_METER`].
+/// See [`quorate::inside::RowMeter`].
 pub(super) fn row(key: Option<&[u8]>, value: Option<Bytes>) -> Option<Bytes> {
     if !is_on() {
         return value;
