@@ -235,25 +235,25 @@ step_packages() {
     tests/deploy/packages/run "$CARGO_TARGET_DIR/packaging"
 }
 
-# with_dist <script> [arguments...]: like with_tools, for the optimised binary.
-with_dist() {
-    need_dist_binary
+# with_release <script> [arguments...]: like with_tools, for the optimised binary.
+with_release() {
+    need_release_binary
     "$1" "$quorate" "$cache" "${@:2}"
 }
 
 step_slow_clients() {
-    OPERATIONS=50000 with_dist tests/compat/run etcd3 aetcd etcd3gw etcd-client etcdctl-check programs kubeadm \
+    OPERATIONS=50000 with_release tests/compat/run etcd3 aetcd etcd3gw etcd-client etcdctl-check programs kubeadm \
         import differential certificates configuration
-    with_dist tests/compat/run tokens distributions
+    with_release tests/compat/run tokens distributions
 }
 
 step_migration() {
-    with_dist tests/compat/run migration
+    with_release tests/compat/run migration
     tests/compat/kubernetes/migrate "$quorate" "$cache" "${MIGRATION_MEGABYTES:-100}"
 }
 
 step_etcd_e2e() {
-    with_dist tests/compat/run e2e
+    with_release tests/compat/run e2e
 }
 
 step_kubernetes_storage() {
@@ -261,17 +261,17 @@ step_kubernetes_storage() {
 }
 
 step_load() {
-    with_dist tests/bench/load/run
-    TLS="off on" LOADS="put range" CLIENTS=64 with_dist tests/bench/load/run
+    with_release tests/bench/load/run
+    TLS="off on" LOADS="put range" CLIENTS=64 with_release tests/bench/load/run
 }
 
 step_instructions() {
     need valgrind valgrind
-    with_dist tests/bench/instructions/run
+    with_release tests/bench/instructions/run
 }
 
 step_neighbours() {
-    with_dist tests/bench/neighbours/run
+    with_release tests/bench/neighbours/run
 }
 
 # Tests that are ignored because they take minutes. They run one at a time, because each can saturate two cores or the

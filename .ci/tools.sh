@@ -37,10 +37,10 @@ need_test_binary() {
     [ -n "${test_binary_is_built:-}" ] || cargo test --quiet --no-run --workspace --test process --locked
 }
 
-# Sets $quorate to the binary that packages and published benchmarks use.
-need_dist_binary() {
-    quorate="$CARGO_TARGET_DIR/dist/quorate"
-    cargo build --profile dist --locked
+# Sets $quorate to the binary that users build, and that published benchmarks measure.
+need_release_binary() {
+    quorate="$CARGO_TARGET_DIR/release/quorate"
+    cargo build --release --locked
 }
 
 # selected_tests <arguments of cargo test...>: fails if the filter selects no test, which cargo counts as a success.

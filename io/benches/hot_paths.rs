@@ -1,4 +1,4 @@
-//! Microbenchmarks of the write and read paths: `cargo bench --profile dist -p quorate`. Compare with another commit on
+//! Microbenchmarks of the write and read paths: `cargo bench -p quorate`. Compare with another commit on
 //! the same machine, not with figures from elsewhere.
 #![allow(missing_docs, reason = "a benchmark binary")]
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "measures real time")]

@@ -2,7 +2,7 @@
 //! latencies and the node's memory. The figures in the manual come from:
 //!
 //! ```text
-//! E2E_QUORATE=$PWD/target/dist/quorate cargo test --workspace --test e2e -- \
+//! E2E_QUORATE=$PWD/target/release/quorate cargo test --workspace --test e2e -- \
 //!     listeners::overload --include-ignored --nocapture --test-threads 1
 //! ```
 
