@@ -413,9 +413,9 @@ mod tests {
         let identities = of(2);
         identities.record_id(1, 1).expect("the same again");
         assert!(identities.record_id(1, 7).expect_err("another").contains("had 0000000000000001"));
-        assert!(identities.record_id(2, 1).expect_err("of 1").contains("n1 in its life 1"));
+        assert!(identities.record_id(2, 1).expect_err("of 1").contains("n1 in incarnation 1"));
         identities.next_generation(1);
-        assert!(identities.record_id(1, 1).expect_err("another generation").contains("n1 in its life 2"));
+        assert!(identities.record_id(1, 1).expect_err("another generation").contains("n1 in incarnation 2"));
         let identities = of(1);
         identities.next_generation(1);
         identities.record_id(1, 9).expect("a new id");
