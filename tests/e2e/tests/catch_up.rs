@@ -106,8 +106,8 @@ fn miss_and_catch_up(test: &str, flags: &[&str], load: &Load) -> u64 {
 
 #[test]
 fn lagging_member_catches_up_from_a_snapshot_under_load() {
-    // By default, the first snapshot truncates the log after 50,000 entries.
-    miss_and_catch_up("catch-up", &[], &Load { writes: 65_000, keys: 20_000, value_bytes: 100 });
+    // The snapshot after 50,000 entries must be durable, and the log truncated, before the member returns.
+    miss_and_catch_up("catch-up", &[], &Load { writes: 100_000, keys: 20_000, value_bytes: 100 });
 }
 
 #[test]
