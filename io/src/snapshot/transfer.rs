@@ -37,8 +37,7 @@ const OFFER_TTL: Duration = Duration::from_secs(3);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The snapshots that are being sent, or were recently interrupted. Clones share them.
-#[derive(Debug)]
-#[derive(Clone, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct SnapshotSends {
     snapshots: Arc<Mutex<Vec<SentSnapshot>>>,
     offered: Arc<Mutex<Option<SnapshotOffer>>>,
