@@ -28,8 +28,10 @@
 
 use std::time::Duration;
 
+use futures_channel::oneshot;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft_rt::AsyncRuntime;
+use quorate::Health;
 use quorate_check::history::Violation;
 use quorate_core::FEATURE_LEVEL;
 
@@ -162,6 +164,15 @@ pub async fn check_core<S: Subject>(
     }
     for (node, _) in out_of_reach {
         let member = &cluster.members[*node as usize - 1];
+        let reports_ready = || {
+            let quorum = &core.members;
+            let why = format!("n{node} reports ready, although no leader reaches it; the healthy quorum is {quorum:?}");
+            Violation::new(READINESS, why, [])
+        };
+        // The server's probe also makes a read, whose failure would hide a wrong result of the library.
+        if node_health(member).await.is_some_and(|health| health.ready.is_ok()) {
+            return Err(reports_ready());
+        }
         let Some(health) = client.probe(&member.process(), POLL_INTERVAL).await else { continue };
         // Corruption is a reason only once the store has run into it.
         let has_found_corruption = !cluster.fault_model.has_intact_store(*node)
@@ -174,22 +185,24 @@ pub async fn check_core<S: Subject>(
             let why = format!("n{node} fails its liveness probe while no leader reaches it: {why}");
             return Err(Violation::new(ALIVE, why, []));
         }
-        match health.ready {
-            Ok(()) => {
-                let why = format!(
-                    "n{node} reports ready, although no leader reaches it; the healthy quorum is {:?}",
-                    core.members
-                );
-                return Err(Violation::new(READINESS, why, []));
-            }
-            Err(_) => monitor.reached("leaderless nodes that reported not ready"),
+        if health.ready.is_ok() {
+            return Err(reports_ready());
         }
+        monitor.reached("leaderless nodes that reported not ready");
     }
     monitor.reached("healthy quorums that served alone");
     for (_, fault) in &core.outsiders {
         monitor.reached(fault.class());
     }
     Ok(())
+}
+
+/// What `Node::health` returns in the node's process, whose clock it reads. `None` if that is down or paused.
+async fn node_health(member: &SimMember) -> Option<Health> {
+    let node = member.live()?.node;
+    let (sender, receiver) = oneshot::channel();
+    member.machine.spawn(async move { _ = sender.send(node.health()) })?;
+    SimRuntime::timeout(POLL_INTERVAL, receiver).await.ok()?.ok()
 }
 
 /// Checks that a write and a read through every node succeed, and that all nodes then have the same state and
