@@ -83,6 +83,11 @@ impl Features {
         let mut rng = SplitMix::labelled(plan.seed, "features");
         let enabled = Feature::value_variants().iter().copied().filter(|feature| rng.chance(feature.per_mille()));
         let mut features = Self { enabled: enabled.collect(), ..Self::of_version(plan) };
+        if floods_with_commits(plan) {
+            // Other features would replace too many of the writes with reads and rejections.
+            let protocol = if features.has_etcd() { Feature::Grpc } else { Feature::Rest };
+            return Self { enabled: BTreeSet::from([protocol]), first_version: None };
+        }
         if rng.chance(if plan.setup.log_kib_max > 0 { SHORT_LOG_NO_HISTORY_PER_MILLE } else { NO_HISTORY_PER_MILLE }) {
             use Feature::*;
             features.enabled.retain(|feature| [Backups, Idempotency, Invalid, Options].contains(feature));
@@ -132,6 +137,11 @@ impl fmt::Display for Features {
         self.enabled.iter().try_for_each(|feature| write!(f, " {}", name_of(feature)))?;
         self.first_version.map_or(Ok(()), |version| write!(f, " version={version}"))
     }
+}
+
+/// Whether a few clients send long bursts without waiting for responses, to fill the queue of commits.
+fn floods_with_commits(plan: &RunPlan) -> bool {
+    plan.workload.crash_per_mille == 1_000 && plan.workload.burst_ops > 500
 }
 
 /// The name on the command line and in plans.

@@ -174,6 +174,7 @@ fn draw_for(draw: &mut Draw<'_>, name: ByteString, method: AcquireMethod) -> Tas
         }
         (0..4, ..) if draw.is_rest() => LockRequest::Get { name },
         (0..4, ..) => LockRequest::Leader { name },
+        (16..19, Some(entry), ..) if !draw.is_rest() => return leave_during_release(draw, entry.clone(), method),
         (4..19, Some(entry), ..) | (4, _, Some(entry), _) => return Task::Send(use_entry(draw, entry.clone(), method)),
         (5..17, _, _, Some((request, key))) => return wait(draw, request.clone(), key.clone()),
         _ => {
@@ -208,6 +209,19 @@ fn wait(draw: &mut Draw<'_>, request: Acquire, idempotency_key: Option<String>) 
     let linger_ms = draw.rng.skewed(1, WAIT_MS_MAX) - 1;
     let wait = Task::Lock(Flow::Wait { request, idempotency_key, timeout_ms, linger_ms });
     Task::Sequence(grant.into_iter().chain([wait]).collect())
+}
+
+/// A second call waits for the lock, and disconnects while the holder's release is in flight. Its key may be first by
+/// then, and the server must not delete it. Independent clients hardly ever hit this window.
+fn leave_during_release(draw: &mut Draw<'_>, entry: LeaderKey, method: AcquireMethod) -> Task {
+    let lease = 0x200 + draw.id.0.cast_signed();
+    let request = Acquire { lease, ..new_request(draw, entry.name.clone(), method) };
+    let linger_ms = draw.rng.between(1, 3);
+    Task::Sequence(vec![
+        Task::Send(Request::Lease(LeaseRequest::Grant { id: lease, ttl_s: 1 })),
+        Task::Lock(Flow::Wait { request, idempotency_key: None, timeout_ms: 100, linger_ms }),
+        Task::Send(Request::Lock(release(method, entry))),
+    ])
 }
 
 /// A request of a client that holds a lock, or once did.
