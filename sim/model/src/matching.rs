@@ -7,36 +7,58 @@ use std::collections::{BTreeMap, BTreeSet};
 ///
 /// # Errors
 /// The first one for which no partner is left.
-pub(crate) fn assign(
+pub(crate) fn assign<C: IntoIterator<Item = usize>>(
     needing: impl IntoIterator<Item = usize>,
-    candidates: impl Fn(usize) -> Vec<usize>,
+    candidates: impl Fn(usize) -> C,
     mut fits: impl FnMut(usize, usize) -> bool,
 ) -> Result<BTreeMap<usize, usize>, usize> {
-    let mut owners = BTreeMap::new();
+    let mut owners = Owners::default();
     for one in needing {
         if !augment(one, &candidates, &mut fits, &mut owners, &mut BTreeSet::new()) {
             return Err(one);
         }
     }
-    Ok(owners)
+    Ok((0..owners.0.len()).filter_map(|partner| Some((partner, owners.of(partner)?))).collect())
 }
 
-fn augment(
+/// Indexed by partner, because each search skips up to thousands of partners that are taken.
+#[derive(Default)]
+struct Owners(Vec<Option<usize>>);
+
+impl Owners {
+    fn of(&self, partner: usize) -> Option<usize> {
+        *self.0.get(partner)?
+    }
+
+    fn set(&mut self, partner: usize, owner: usize) {
+        if self.0.len() <= partner {
+            self.0.resize(partner + 1, None);
+        }
+        self.0[partner] = Some(owner);
+    }
+}
+
+fn augment<C: IntoIterator<Item = usize>>(
     one: usize,
-    candidates: &impl Fn(usize) -> Vec<usize>,
+    candidates: &impl Fn(usize) -> C,
     fits: &mut impl FnMut(usize, usize) -> bool,
-    owners: &mut BTreeMap<usize, usize>,
+    owners: &mut Owners,
     visited: &mut BTreeSet<usize>,
 ) -> bool {
-    let (taken, free): (Vec<_>, Vec<_>) = candidates(one).into_iter().partition(|it| owners.contains_key(it));
-    let partner = free.into_iter().find(|partner| fits(one, *partner)).or_else(|| {
-        taken.into_iter().find(|&partner| {
-            fits(one, partner)
-                && visited.insert(partner)
-                && augment(owners[&partner], candidates, fits, owners, visited)
-        })
-    });
-    partner.inspect(|partner| _ = owners.insert(*partner, one)).is_some()
+    for partner in candidates(one) {
+        if owners.of(partner).is_none() && fits(one, partner) {
+            owners.set(partner, one);
+            return true;
+        }
+    }
+    for partner in candidates(one) {
+        let Some(owner) = owners.of(partner) else { continue };
+        if fits(one, partner) && visited.insert(partner) && augment(owner, candidates, fits, owners, visited) {
+            owners.set(partner, one);
+            return true;
+        }
+    }
+    false
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::process::Command;
 use e2e::{DEADLINE, Node, Signal, TestDir, can_trace, eventually, http, output, quorate, start_node, wait_voters};
 use serde_json::Value;
 
-const RELEASES: [&str; 3] = ["f27805c", "0701011", "0780322"];
+const RELEASES: [&str; 4] = ["f27805c", "0701011", "0780322", "3feb572"];
 
 /// Unpacks the data that a release wrote.
 fn unpacked(release: &str) -> TestDir {
@@ -187,7 +187,13 @@ fn assert_lease_and_users(node: &Node) {
 
 #[test]
 fn history_leases_and_users_survive_the_conversion_and_a_restore() {
-    let directory = unpacked(RELEASES[2]);
+    for release in &RELEASES[2..] {
+        assert_full_store_survives(release);
+    }
+}
+
+fn assert_full_store_survives(release: &str) {
+    let directory = unpacked(release);
     let responses = fs::read(directory.path().join("full.json")).expect("it is in the archive");
     let responses: serde_json::Map<String, Value> = serde_json::from_slice(&responses).expect("JSON");
     assert_eq!(responses.len(), 6);

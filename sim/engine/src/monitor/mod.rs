@@ -322,7 +322,8 @@ impl RunMonitor {
         let mut oracles = self.lock();
         let unconfirmed = &mut oracles.nodes.entry(node).or_default().unconfirmed;
         // A start that rebuilds the store replays the log.
-        unconfirmed.retain(|earlier| earlier.at.index < applied.at.index);
+        let earlier = unconfirmed.partition_point(|it| it.at.index < applied.at.index);
+        unconfirmed.truncate(earlier);
         unconfirmed.push(applied);
     }
 
@@ -342,12 +343,8 @@ impl RunMonitor {
         self.check(|o| {
             let unconfirmed = &mut o.nodes.entry(node).or_default().unconfirmed;
             // The entries are ordered by index.
-            if unconfirmed.first().is_none_or(|first| first.at.index > up_to) {
-                return Ok(());
-            }
-            let (confirmed, rest) = std::mem::take(unconfirmed).into_iter().partition(|a| a.at.index <= up_to);
-            *unconfirmed = rest;
-            let confirmed: Vec<AppliedEntry> = confirmed;
+            let count = unconfirmed.partition_point(|applied| applied.at.index <= up_to);
+            let confirmed: Vec<AppliedEntry> = unconfirmed.drain(..count).collect();
             confirmed.into_iter().try_for_each(|applied| o.applied((node, at), Some(term), under_load, applied))
         });
     }

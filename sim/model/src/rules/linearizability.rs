@@ -46,7 +46,9 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<Vec<(usize
         .map(|call| AtomicCall { call, timeline, window: timeline.window(call), callers: auth::callers(run, call) })
         .collect();
     let mut known = BTreeMap::new();
-    let mut fits = |call: usize, step: usize| *known.entry((call, step)).or_insert_with(|| calls[call].fits(step));
+    let mut fits = |call: usize, step: usize| {
+        calls[call].has_revision_of(step) && *known.entry((call, step)).or_insert_with(|| calls[call].fits(step))
+    };
 
     let needs_step = |call: &AtomicCall<'_>| {
         call.is_completed()
@@ -55,22 +57,15 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<Vec<(usize
             && !call.observes_some_state()
     };
     let writes: Vec<_> = (0..calls.len()).filter(|call| needs_step(&calls[*call])).collect();
-    assign(
-        writes.iter().copied(),
-        |call| calls[call].steps().filter(|step| calls[call].has_revision_of(*step)).collect(),
-        &mut fits,
-    )
-    .map_err(|call| calls[call].unexplained())?;
+    assign(writes.iter().copied(), |call| calls[call].steps(), &mut fits).map_err(|call| calls[call].unexplained())?;
 
     let is_requested = |step: &usize| {
         timeline.steps[*step].request.is_some() && !locks::explains(run, *step) && !settings::explains(run, *step)
     };
-    let authors = |step: usize| {
-        let mut authors: Vec<_> = (0..calls.len()).filter(|call| calls[*call].may_cause(step)).collect();
-        authors.sort_by_key(|call| !calls[*call].is_completed());
-        authors
-    };
-    let caused = assign((0..timeline.steps.len()).filter(is_requested), authors, |step, call| fits(call, step))
+    let mut authors: Vec<_> = (0..calls.len()).filter(|call| calls[*call].may_have_effect()).collect();
+    authors.sort_by_key(|call| !calls[*call].is_completed());
+    let causes = |step: usize, call: usize| calls[call].may_take_effect_at(step) && fits(call, step);
+    let caused = assign((0..timeline.steps.len()).filter(is_requested), |_| authors.iter().copied(), causes)
         .map_err(|step| locks::removed_holder(run, step).unwrap_or_else(|| without_author(timeline, &calls, step)))?;
     coverage.add(
         UNKNOWN_APPLIED,
@@ -108,14 +103,12 @@ impl AtomicCall<'_> {
         }
     }
 
-    fn may_cause(&self, step: usize) -> bool {
-        self.call.request.is_write()
-            && self.has_revision_of(step)
-            && match self.call.outcome {
-                Outcome::Ok(_) => self.steps().contains(&step),
-                Outcome::Unknown | Outcome::Closed => step > *self.window.start(),
-                _ => false,
-            }
+    fn may_have_effect(&self) -> bool {
+        self.call.request.is_write() && matches!(self.call.outcome, Outcome::Ok(_) | Outcome::Unknown | Outcome::Closed)
+    }
+
+    fn may_take_effect_at(&self, step: usize) -> bool {
+        if self.is_completed() { self.steps().contains(&step) } else { step > *self.window.start() }
     }
 
     /// Tries the states with the revision of the response first.

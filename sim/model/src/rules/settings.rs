@@ -48,12 +48,10 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violat
     let (initial, requested): (Vec<_>, Vec<_>) = written.partition(|step| is_initial(run, &steps[*step]));
     coverage.add(INITIALIZED, initial.len() as u64);
     coverage.add(CHANGED, requested.len() as u64);
-    assign(requested, |_| (0..changes.len()).collect(), |step, change| changes[change].causes(step)).map_err(
-        |step| {
-            let Step { request, index, .. } = &steps[step];
-            Violation::new(NO_PHANTOM, format!("{request:?} was applied at index {index}: no client requested it"), [])
-        },
-    )?;
+    assign(requested, |_| 0..changes.len(), |step, change| changes[change].causes(step)).map_err(|step| {
+        let Step { request, index, .. } = &steps[step];
+        Violation::new(NO_PHANTOM, format!("{request:?} was applied at index {index}: no client requested it"), [])
+    })?;
 
     let is_requested = |step: &Step| run.calls.iter().any(|call| Some(&call.request) == step.request.as_ref());
     let by_leader = steps.iter().filter(|step| is_periodic_compaction(run, step) && !is_requested(step));

@@ -47,7 +47,7 @@ pub(super) fn check(run: &Run<'_>, calls: &[ClusterCall<'_>]) -> Result<(), Viol
     let is_pruned =
         |step: usize| configurations.iter().any(|it| registry(step - 1).pruned(&it.nodes) == *registry(step));
     let requested = changes.iter().copied().filter(|step| !is_pruned(*step));
-    assign(requested, |_| (0..calls.len()).collect(), |step, call| fits(call, step)).map(drop).map_err(|step| {
+    assign(requested, |_| 0..calls.len(), |step, call| fits(call, step)).map(drop).map_err(|step| {
         let index = steps[step].index;
         let before = registry(step - 1);
         let after = registry(step);

@@ -47,7 +47,7 @@ pub(super) fn check_entries(run: &Run<'_>) -> Result<(), Violation> {
     let attempts = Vec::from_iter(Attempt::all(run));
     let creates = |step: &usize| only_event(&steps[step - 1], &steps[*step]).is_some_and(|it| it.prev_kv.is_none());
     let entries = (1..steps.len()).filter(creates).filter(|step| explains(run, *step));
-    let assigned = assign(entries, |_| (0..attempts.len()).collect(), |step, call| may_cause(attempts[call], step));
+    let assigned = assign(entries, |_| 0..attempts.len(), |step, call| may_cause(attempts[call], step));
     assigned.map(drop).map_err(|step| {
         Violation::new(EXACTLY_ONCE, format!("no call is left for the entry of index {}", steps[step].index), [])
     })
