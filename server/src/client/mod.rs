@@ -26,7 +26,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 pub(crate) use self::auth::{AuthMethod, CertFiles, ClientAuth, ClientCredentials, PasswordSource};
 pub(crate) use self::endpoint::Endpoint;
 pub(crate) use self::error::ClientError;
-pub(crate) use self::grpc::{GrpcChannel, Proto};
+pub(crate) use self::grpc::GrpcChannel;
 pub(crate) use self::secret::Secret;
 
 /// How long to wait for a response: longer than a node takes for any request except a snapshot.

@@ -179,7 +179,7 @@ impl KubernetesLoad {
 
     async fn txn(&self, client: usize, request: TxnRequest) -> Result<TxnResponse, Status> {
         let node = &self.nodes[client % self.nodes.len()];
-        let response: TxnResponse = node.updates.unary("/etcdserverpb.KV/Txn", node.metadata.clone(), request).await?;
+        let response: TxnResponse = node.updates.unary("/etcdserverpb.KV/Txn", node.metadata.clone(), &request).await?;
         self.newest.fetch_max(response.header.unwrap_or_default().revision, Relaxed);
         Ok(response)
     }
@@ -197,8 +197,8 @@ impl KubernetesLoad {
         let node = &self.nodes[node];
         let mut seen = after;
         let watched = async {
-            let mut responses =
-                node.watches.stream("/etcdserverpb.Watch/Watch", node.metadata.clone(), request).await?;
+            let mut responses = node.watches.stream("/etcdserverpb.Watch/Watch", node.metadata.clone())?;
+            responses.send(&request);
             while Instant::now() < stats.end || seen < self.newest.load(Relaxed) {
                 let Ok(response) = tokio::time::timeout(RETRY_DELAY, responses.message()).await else { continue };
                 let response = response?.filter(|response: &WatchResponse| !response.canceled);
@@ -236,7 +236,7 @@ impl KubernetesLoad {
             let request = CompactionRequest { revision: self.newest.load(Relaxed), physical: false };
             sleep(every).await;
             let start = Instant::now();
-            let outcome = node.updates.unary("/etcdserverpb.KV/Compact", node.metadata.clone(), request).await;
+            let outcome = node.updates.unary("/etcdserverpb.KV/Compact", node.metadata.clone(), &request).await;
             stats.record(BenchOp::Compact, start, outcome.map_err(|error| status_text(&error)));
         }
     }
@@ -246,8 +246,7 @@ async fn list_at(node: &NodeChannels) -> Result<(), Status> {
     let mut request =
         RangeRequest { key: PREFIX.into(), range_end: PREFIX_END.into(), limit: PAGE_KEYS, ..RangeRequest::default() };
     loop {
-        let page: RangeResponse =
-            node.lists.unary("/etcdserverpb.KV/Range", node.metadata.clone(), request.clone()).await?;
+        let page: RangeResponse = node.lists.unary("/etcdserverpb.KV/Range", node.metadata.clone(), &request).await?;
         let Some(last) = page.kvs.last().filter(|_| page.more) else { return Ok(()) };
         request.key = [&last.key[..], &[0]].concat().into();
         if request.revision == 0 {

@@ -19,7 +19,7 @@ use tonic::{Code, Status};
 
 use super::error::ImportError;
 use crate::cli::common::ProgressLine;
-use crate::client::{ClientError, Endpoint, GrpcChannel, Proto, Secret};
+use crate::client::{ClientError, Endpoint, GrpcChannel, Secret};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -68,7 +68,7 @@ impl EtcdSource {
         let mut len = 0;
         let metadata = self.metadata.lock().await.clone();
         let mut progress = ProgressLine::new();
-        let mut opened = self.channel.server_stream("/etcdserverpb.Maintenance/Snapshot", metadata, ()).await;
+        let mut opened = self.channel.start("/etcdserverpb.Maintenance/Snapshot", metadata, &());
         loop {
             let silent = |_| Err(Status::deadline_exceeded("its snapshot has stalled"));
             let message = match &mut opened {
@@ -114,7 +114,7 @@ impl EtcdSource {
 
     async fn authenticate(&self, login: &AuthenticateProto) -> Result<(), ImportError> {
         let mut metadata = HeaderMap::new();
-        match self.channel.unary("/etcdserverpb.Auth/Authenticate", HeaderMap::new(), login.clone()).await {
+        match self.channel.unary("/etcdserverpb.Auth/Authenticate", HeaderMap::new(), login).await {
             Ok(TokenProto { token }) => {
                 let token = HeaderValue::try_from(token)
                     .map_err(|_| ImportError::Inconsistent("the token is not a valid header value"))?;
@@ -127,11 +127,11 @@ impl EtcdSource {
         Ok(())
     }
 
-    async fn call<A: Proto>(&self, method: &'static str, request: impl Proto) -> Result<A, ImportError> {
+    async fn call<A: Message + Default>(&self, method: &'static str, request: impl Message) -> Result<A, ImportError> {
         let mut retries = 0..RETRIES;
         loop {
             let metadata = self.metadata.lock().await.clone();
-            let status = match self.channel.unary(method, metadata, request.clone()).await {
+            let status = match self.channel.unary(method, metadata, &request).await {
                 Ok(response) => return Ok(response),
                 Err(status) => status,
             };
@@ -164,7 +164,7 @@ impl EtcdSource {
 
 // Unlike their twins in `api::etcd::messages`, these have no `Debug`, so secrets cannot be logged.
 
-#[derive(Clone, Message)]
+#[derive(Message)]
 #[prost(skip_debug)]
 struct AuthenticateProto {
     #[prost(string, tag = "1")]
@@ -173,7 +173,7 @@ struct AuthenticateProto {
     password: String,
 }
 
-#[derive(Clone, Message)]
+#[derive(Message)]
 #[prost(skip_debug)]
 struct TokenProto {
     #[prost(string, tag = "2")]
