@@ -79,12 +79,12 @@ impl ClientAuth {
     }
 
     /// The TLS configuration. It reloads changed files, so a long-running command survives a renewal.
-    pub(super) async fn tls(&self, protocol: &[u8]) -> Result<&ClientTls, String> {
+    pub(super) async fn tls(&self) -> Result<&ClientTls, String> {
         let ClientCredentials { cacert, certificate, .. } = &self.credentials;
         let own = certificate.as_ref().map(|pair| (pair.cert.as_path(), pair.key.as_path()));
         let of_system = || std::env::var_os("SSL_CERT_FILE").filter(|file| !file.is_empty()).map(PathBuf::from);
         let cacert = cacert.clone().or_else(of_system);
-        let attempt = || ClientTls::load(cacert.as_deref(), own, &[protocol]).map_err(|error| error.to_string());
+        let attempt = || ClientTls::load(cacert.as_deref(), own, &[]).map_err(|error| error.to_string());
         let load = || async {
             if let Ok(tls) = attempt() {
                 return Ok(tls);

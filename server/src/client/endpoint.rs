@@ -73,15 +73,17 @@ impl Endpoint {
     /// Connects. `protocol` is the ALPN name of the HTTP version.
     pub(crate) async fn open(&self, protocol: &[u8]) -> Result<Box<dyn ClientIo>, ClientError> {
         let unconnected = |error| ClientError::Connect(self.address.clone(), error);
-        let tls =
-            if self.is_tls { Some(self.auth.tls(protocol).await.map_err(|why| self.tls_error(why))?) } else { None };
+        let tls = if self.is_tls { Some(self.auth.tls().await.map_err(|why| self.tls_error(why))?) } else { None };
         let dialled = self.address.dialled().to_string();
         let stream = quorate::inside::tokio::connect(&dialled).await.map_err(unconnected)?;
         // Requests are small, and only one is in flight.
         stream.set_nodelay(true).map_err(unconnected)?;
         let Some(tls) = tls else { return Ok(Box::new(stream)) };
         let name = server_name(&dialled).map_err(|error| self.tls_error(error.to_string()))?;
-        match TlsConnector::from(tls.config()).connect(name, stream).await {
+        // The connections of a command share the configuration, but not always the HTTP version.
+        let mut config = tls.config();
+        Arc::make_mut(&mut config).alpn_protocols = vec![protocol.to_vec()];
+        match TlsConnector::from(config).connect(name, stream).await {
             Ok(stream) => Ok(Box::new(stream)),
             Err(error) => Err(match handshake::cause(&error) {
                 Some(cause) => self.tls_error(handshake::explain(cause, &self.auth.credentials)),
