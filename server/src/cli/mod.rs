@@ -59,7 +59,7 @@ enum CliCommand {
     /// Print the contents and the integrity of a data directory, without changing it
     Inspect(Inspect),
     /// Benchmark a running cluster
-    #[command(after_help = "Examples:\n  quorate bench --clients 64 --reads 50")]
+    #[command(after_help = "Examples:\n  quorate bench --clients 64 --reads 50\n  quorate bench --load put")]
     Bench(Bench),
     /// Create a node's data directory from a backup or an etcd snapshot, for a new cluster. Takes
     /// the same flags and variables as the node

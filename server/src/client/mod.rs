@@ -26,7 +26,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 pub(crate) use self::auth::{AuthMethod, CertFiles, ClientAuth, ClientCredentials, PasswordSource};
 pub(crate) use self::endpoint::Endpoint;
 pub(crate) use self::error::ClientError;
-pub(crate) use self::grpc::GrpcChannel;
+pub(crate) use self::grpc::{GrpcCall, GrpcChannel, RpcResult, with_timeout};
 pub(crate) use self::secret::Secret;
 
 /// How long to wait for a response: longer than a node takes for any request except a snapshot.
@@ -72,7 +72,7 @@ impl Endpoints {
     /// The first address that responds, or else the first address: a request to it then returns the error.
     pub(crate) async fn first_reachable(&self) -> Endpoint {
         for address in self.0.iter().filter(|_| self.0.len() > 1) {
-            if is_live(address).await {
+            if probe(address).await.is_ok() {
                 return address.clone();
             }
         }
@@ -83,7 +83,7 @@ impl Endpoints {
     pub(crate) async fn reachable(&self) -> Vec<Endpoint> {
         let mut reached = Vec::new();
         for address in self.0.iter().filter(|_| self.0.len() > 1) {
-            if is_live(address).await {
+            if probe(address).await.is_ok() {
                 reached.push(address.clone());
             }
         }
@@ -91,9 +91,9 @@ impl Endpoints {
     }
 }
 
-/// Whether a node responds. Connecting is not enough: a hung node still accepts connections.
-async fn is_live(address: &Endpoint) -> bool {
-    send(address, &RestRequest::get("/livez").anonymous(), PROBE_TIMEOUT).await.is_ok()
+/// Checks that a node responds. Connecting is not enough: a hung node still accepts connections.
+pub(crate) async fn probe(address: &Endpoint) -> ClientResult<()> {
+    send(address, &RestRequest::get("/livez").anonymous(), PROBE_TIMEOUT).await.map(drop)
 }
 
 /// A request that can be sent several times. It has no `Debug`: its body may be a password.

@@ -173,3 +173,30 @@ fn bench_reports_its_operations() {
         "{stderr}"
     );
 }
+
+#[test]
+fn bench_runs_each_grpc_load_within_its_prefix() {
+    let directory = TestDir::new("single-bench-grpc");
+    let node = start(&directory);
+    let run = |line: &str| {
+        let mut command = quorate();
+        command.args(line.split_whitespace()).args(["--api", &format!("127.0.0.1:{}", node.api_port)]);
+        output(command)
+    };
+    assert!(run("put bench 1").status.success());
+    for load in ["put", "range", "txn", "watch", "keepalive", "leases"] {
+        let done = run(&format!("bench --load {load} --clients 2 --keys 2 --leases 99 --seconds 1 --warm-up 0 --json"));
+        let stderr = String::from_utf8_lossy(&done.stderr);
+        assert_eq!(done.status.code(), Some(0), "{load}: {stderr}");
+        let [row]: [Value; 1] = serde_json::from_slice(&done.stdout).expect("one row");
+        assert_eq!(row["operation"], if load == "leases" { "keepalive" } else { load });
+        assert!(row["succeeded"].as_u64() > Some(0) && row["errors"] == 0, "{row} {stderr}");
+    }
+    let values = String::from_utf8(run("list -o raw").stdout).expect("text");
+    let written = "x".repeat(256);
+    assert_eq!(Vec::from_iter(values.lines()), ["1", &written, &written]);
+
+    for flags in ["put --reads 50", "txn --rate 1", "put --compact-every 1", "leases --leases 1"] {
+        assert_eq!(run(&format!("bench --load {flags}")).status.code(), Some(2), "{flags}");
+    }
+}

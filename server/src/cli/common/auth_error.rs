@@ -1,5 +1,7 @@
 //! Authentication, permission and TLS failures, which all commands report alike, with a remedy.
 
+use tonic::{Code, Status};
+
 use super::error::{AdminError, code};
 use crate::client::{ClientError, RestResponse};
 
@@ -17,6 +19,20 @@ impl AdminError {
             _ => return None,
         };
         Some(Self::denied(&response.detail(), advice, code))
+    }
+
+    /// The same for a gRPC status of Quorate or etcd. The codes alone do not identify these failures.
+    pub(crate) fn from_grpc_auth_failure(status: &Status) -> Option<Self> {
+        let text = status.message();
+        if text.ends_with("permission denied") {
+            return Some(Self::denied(text, WHOAMI_HINT, code::FORBIDDEN));
+        }
+        let causes = ["user name is empty", "authentication failed", "too many logins"];
+        if status.code() == Code::Unauthenticated || causes.iter().any(|cause| text.contains(cause)) {
+            let advice = "authenticate with --user and its password, --token-file, or --cert (for etcd, only --cert)";
+            return Some(Self::denied(text, advice, code::UNAUTHENTICATED));
+        }
+        None
     }
 
     /// The error for a watch that a node cancelled because its permission was revoked.

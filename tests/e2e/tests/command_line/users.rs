@@ -68,9 +68,18 @@ fn users_and_roles_are_managed() {
 fn every_command_authenticates_and_explains_failures() {
     let (_cluster, [anonymous, root, alice]) = with_users("cli-login");
     let bench = "bench --clients 2 --seconds 1 --warm-up 0";
-    for command in
-        ["put a 1", "list", "backup - > saved", "backup . --keep 1", "usage", "log-level", "user list", bench]
-    {
+    let grpc_bench = &format!("{bench} --load put");
+    for command in [
+        "put a 1",
+        "list",
+        "backup - > saved",
+        "backup . --keep 1",
+        "usage",
+        "log-level",
+        "user list",
+        bench,
+        grpc_bench,
+    ] {
         anonymous.fails(&format!("quorate {command}"), 26, "--user");
         alice.fails(&format!("quorate {command}"), 27, "whoami");
         root.ok(&format!("quorate {command}"));

@@ -17,7 +17,7 @@ use tokio::time::{sleep, sleep_until, timeout_at};
 use tonic::{Code, Status};
 
 use super::stats::{BenchOp, BenchStats};
-use super::{Bench, BenchError, BenchResult, ClientTasks, PREFIX, RETRY_DELAY, not_connected};
+use super::{Bench, BenchError, BenchResult, ClientTasks, PREFIX, RETRY_DELAY, not_connected, status_text};
 use crate::cli::common::{AdminError, eprint_line};
 use crate::client::{Endpoint, GrpcChannel};
 
@@ -85,7 +85,7 @@ pub(super) async fn start(bench: &Arc<Bench>, api: &[Endpoint]) -> BenchResult<(
         clients.spawn(async move {
             if let (Err(_), Some(operation)) = (timeout_at(until.into(), work).await, finishes) {
                 let why = format!("a watcher or a list had not finished {} s after the run", GRACE.as_secs());
-                stats.add(operation, Duration::ZERO, Err(why));
+                stats.add_error(operation, why);
             }
             Ok::<_, AdminError>(())
         });
@@ -214,7 +214,7 @@ impl KubernetesLoad {
             Ok(())
         };
         if let Err(error) = watched.await {
-            stats.add(BenchOp::Event, Duration::ZERO, Err(status_text(&error)));
+            stats.add_error(BenchOp::Event, status_text(&error));
         }
     }
 
@@ -257,8 +257,4 @@ async fn list_at(node: &NodeChannels) -> Result<(), Status> {
 
 fn is_transient(error: &Status) -> bool {
     error.code() == Code::Unavailable || error.message().ends_with("too many requests")
-}
-
-fn status_text(error: &Status) -> String {
-    format!("{} ({:?})", error.message(), error.code())
 }

@@ -1,5 +1,6 @@
-//! `quorate bench`: measures the throughput and latency of a running cluster. Each client has one request in flight.
+//! `quorate bench`: measures the throughput and latency of a running cluster.
 
+mod grpc;
 mod kubernetes;
 mod rest;
 mod stats;
@@ -11,6 +12,7 @@ use clap::{Args, ValueEnum, value_parser};
 use quorate_store::inside::util::comma_list::{CommaList, items};
 use quorate_store::inside::util::url::Url;
 use tokio::task::JoinSet;
+use tonic::Status;
 
 use self::stats::{BenchStats, rates, table};
 use crate::cli::common::{AuthFlags, CmdResult, OutputFlag, OutputFormat, WithExitCode, eprint_line};
@@ -34,7 +36,7 @@ pub struct Bench {
     /// The workload
     #[arg(long, value_enum, default_value_t = WorkloadKind::Rest)]
     load: WorkloadKind,
-    /// Number of clients, each with one request in flight
+    /// Number of clients, each with one request in flight, except with --load leases
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = value_parser!(u32).range(1..=10_000))]
     clients: u32,
     /// How long to measure, in seconds
@@ -43,7 +45,7 @@ pub struct Bench {
     /// Warm-up time before the measurement, in seconds
     #[arg(long, value_name = "S", default_value_t = 2, value_parser = value_parser!(u64).range(0..=3_600))]
     warm_up: u64,
-    /// Percentage of reads; if not 0, all keys are written first
+    /// With --load rest: percentage of reads; if not 0, all keys are written first
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = value_parser!(u32).range(0..=100))]
     reads: u32,
     /// Consistency of the reads
@@ -55,7 +57,7 @@ pub struct Bench {
     /// Size of a key, in bytes
     #[arg(long, value_name = "BYTES", default_value_t = 32, value_parser = value_parser!(u32).range(26..=1_024))]
     key_bytes: u32,
-    /// Size of a value, a JSON string, in bytes
+    /// Size of a value, in bytes; with --load rest it is a JSON string
     #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = value_parser!(u32).range(2..=(64 << 20)))]
     value_bytes: u32,
     /// With --load kubernetes: updates per second, instead of as many as possible
@@ -67,6 +69,9 @@ pub struct Bench {
     /// With --load kubernetes: interval between compactions of the whole store, in seconds
     #[arg(long, value_name = "S", value_parser = value_parser!(u16).range(1..))]
     compact_every: Option<u16>,
+    /// With --load leases: number of leases
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=10_000_000))]
+    leases: u32,
     /// The same as -o json
     #[arg(long, hide = true)]
     json: bool,
@@ -82,6 +87,18 @@ enum WorkloadKind {
     Rest,
     /// etcd's API as Kubernetes uses it: conditional updates, one watcher per node, full lists in pages of 500
     Kubernetes,
+    /// etcd's API: puts of random keys
+    Put,
+    /// etcd's API: each client reads its own key
+    Range,
+    /// etcd's API: each client puts its own key if its revision is unchanged
+    Txn,
+    /// etcd's API: all clients watch one key, which is put again when all have the event
+    Watch,
+    /// etcd's API: each client renews its own lease back to back
+    Keepalive,
+    /// etcd's API: many leases with a TTL of 9 s, each renewed every 3 s
+    Leases,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -118,6 +135,7 @@ impl Bench {
         let (stats, mut clients) = match bench.load {
             WorkloadKind::Rest => rest::start(&bench, &api).await?,
             WorkloadKind::Kubernetes => kubernetes::start(&bench, &api).await?,
+            _ => grpc::start(&bench, &api).await?,
         };
         let progress = tokio::spawn(stats.clone().show_progress(bench.warm_up, bench.seconds));
         let mut denial = None;
@@ -153,6 +171,10 @@ impl Bench {
 
 fn not_connected(error: ClientError) -> WithExitCode<BenchError> {
     WithExitCode::from_client(error, BenchError::Nothing, BenchError::Unreachable)
+}
+
+fn status_text(error: &Status) -> String {
+    format!("{} ({:?})", error.message(), error.code())
 }
 
 #[test]

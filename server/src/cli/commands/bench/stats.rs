@@ -18,6 +18,11 @@ const SIGNIFICANT_DIGITS: u8 = 3;
 pub(super) enum BenchOp {
     Put,
     Get,
+    Range,
+    Txn,
+    /// From sending a put until one of the clients receives its event.
+    Watch,
+    KeepAlive,
     Update,
     /// From sending an update until a watcher receives it.
     Event,
@@ -29,7 +34,7 @@ pub(super) enum BenchOp {
 /// The measurements after the warm-up.
 pub(super) struct BenchStats {
     pub(super) start: Instant,
-    warm_up_end: Instant,
+    pub(super) warm_up_end: Instant,
     pub(super) end: Instant,
     state: Mutex<BenchState>,
 }
@@ -115,6 +120,10 @@ impl BenchStats {
         }
     }
 
+    pub(super) fn add_error(&self, operation: BenchOp, error: String) {
+        self.add(operation, Duration::ZERO, Err(error));
+    }
+
     pub(super) fn first_error(&self) -> Option<String> {
         lock(&self.state).first_error.clone()
     }
@@ -131,7 +140,7 @@ impl BenchStats {
         Ok(state.by_op.iter().map(|(operation, op)| op.row(name(*operation), clients, measured)).collect())
     }
 
-    /// Prints one line each second.
+    /// Prints one line each second. `tests/lib/harness/load.py` starts to measure at the last line of the warm-up.
     pub(super) async fn show_progress(self: Arc<Self>, warm_up: u64, seconds: u64) {
         let mut before = 0;
         let mut every = tokio::time::interval(Duration::from_secs(1));
