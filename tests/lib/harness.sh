@@ -116,13 +116,6 @@ need_etcdctl34() {
     etcd34="$cache/etcd-3.4/usr/bin"
 }
 
-# Sets $load_client to the load generator of tests/bench/load.
-need_load() {
-    (cd "$repository/tests/bench/load" && cargo fetch --quiet --locked) || not_run "this machine cannot fetch the crates of the client"
-    (cd "$repository/tests/bench/load" && cargo build --quiet --locked --release --target-dir "$cache/load")
-    load_client="$cache/load/release/load"
-}
-
 # need_venv <name> <requirements...>: sets $venv to a Python environment with these packages.
 need_venv() {
     install_once "venv-$1" "$1 from PyPI" make_venv "${@:2}"
@@ -261,6 +254,17 @@ leader() {
         if [ "$(cut -d, -f5 <<<"$status")" = " true" ]; then echo "$node" && return; fi
     done
     return 1
+}
+
+# run_load <quorate> <load> <clients> <seconds of warm-up> <seconds>: runs `quorate bench` on the leader of $nodes, and
+# prints the figures of harness/load.py. Needs python3.
+run_load() {
+    local node addresses="" node_pids=""
+    for node in "${nodes[@]}"; do
+        addresses+="${addresses:+,}${api[$node]}"
+        node_pids+="${node_pids:+,}${pids[$node]}"
+    done
+    python3 -B -m harness.load "$@" "$addresses" "$node_pids" ${tls:+"$tls"}
 }
 
 # ---- Results

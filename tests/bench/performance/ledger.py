@@ -9,6 +9,7 @@ from collections import Counter
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from harness.load import measure as run_load
 from harness.nodes import Node, as_cluster
 
 # The load and its clients.
@@ -71,13 +72,13 @@ def system_calls(pids, totals):
         totals.update(owners[thread] for thread in re.findall(r"^(\d+) +\w+\(", trace.read(), re.MULTILINE) if thread in owners)
 
 
-def measure(binary, client, load, clients, seconds):
+def measure(binary, load, clients, seconds):
     """Returns the figures of one request, by whether the node leads, the thread, and the unit."""
     with cluster(binary) as (apis, pids):
 
         def run():
-            command = [client, load, str(clients), str(seconds), ",".join(apis), ",".join(map(str, pids))]
-            return int(subprocess.check_output(command).split()[-1])
+            # No warm-up: its CPU time would be counted, but not its requests.
+            return run_load(binary, load, clients, 0, seconds, apis, pids).operations
 
         before = scheduler_totals(pids)
         requests = run()
@@ -93,8 +94,8 @@ def measure(binary, client, load, clients, seconds):
     return figures
 
 
-def run_turn(binary, client, seconds):
-    return {column: measure(binary, client, load, clients, seconds) for column, (load, clients) in COLUMNS.items()}
+def run_turn(binary, seconds):
+    return {column: measure(binary, load, clients, seconds) for column, (load, clients) in COLUMNS.items()}
 
 
 def table(turns):

@@ -1,4 +1,4 @@
-//! A node that puts load on itself through the handle: the loads `put` and `range` of `tests/bench/load`.
+//! A node that puts load on itself through the handle: the loads `put` and `range` of `quorate bench`.
 
 use std::fmt::Write;
 use std::time::{Duration, Instant};
@@ -43,20 +43,26 @@ async fn load(State(store): State<Store>, Path((load, clients)): Path<(String, u
 
 async fn run_client(store: Store, client: u64, puts: bool, from: Instant) -> Result<Vec<Duration>, Error> {
     let mut latencies = Vec::new();
-    store.put(client.to_be_bytes(), &VALUE).await?;
+    let own_key = bench_key(client);
+    store.put(&own_key, &VALUE).await?;
     for round in 0.. {
         let sent = Instant::now();
         if sent >= from + DURATION {
             break;
         }
         if puts {
-            store.put(((client * 4_099 + round * 7_919) % PUT_KEYS).to_be_bytes(), &VALUE).await?;
+            store.put(bench_key((client * 4_099 + round * 7_919) % PUT_KEYS), &VALUE).await?;
         } else {
-            assert!(store.get(client.to_be_bytes()).await?.is_some_and(|it| it.value.len() == VALUE.len()));
+            assert!(store.get(&own_key).await?.is_some_and(|it| it.value.len() == VALUE.len()));
         }
         latencies.extend((sent >= from).then(|| sent.elapsed()));
     }
     Ok(latencies)
+}
+
+/// The keys of `quorate bench`.
+fn bench_key(number: u64) -> String {
+    format!("bench-{number:026}")
 }
 
 /// Times the features of the handle on a million keys.
