@@ -8,11 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
+use quorate_check::history::Violation;
 
 use crate::cluster::{DueRejection, NodeSnapshot, SimCluster};
 use crate::fault_model::ExitCause;
+use crate::monitor::RunMonitor;
 use crate::plan::{DiskFault, FaultSpec, Maintenance, MemberFault, RunPlan, TimedFault, Victim};
 use crate::platform::{LinkProfile, LookUps, SimRuntime, StalledConnections, global_now};
+use crate::process::ProcessHandle;
+use crate::property::STEADY;
 use crate::trace::Event;
 
 pub(crate) use disk::fill;
@@ -325,7 +329,24 @@ impl Nemesis<'_> {
         if self.plan.maintenance() == Some(Maintenance::SlowCommand) {
             cluster.monitor().reached("slow commands among many writers");
             cluster.monitor().require_stable_leader();
+            for member in &cluster.members {
+                let check = check_consensus_responds(member.process(), for_ms, cluster.monitor().clone());
+                drop(SimRuntime::spawn(check));
+            }
         }
+    }
+}
+
+/// Checks that consensus still runs near the end of a slow command. A stable leader does not prove that: if consensus
+/// waits on every node, no node starts an election.
+async fn check_consensus_responds((machine, live): ProcessHandle, command_ms: u64, monitor: RunMonitor) {
+    const TIMEOUT_MS: u64 = 500;
+    SimRuntime::sleep(Duration::from_millis(command_ms.saturating_sub(2 * TIMEOUT_MS))).await;
+    let Some(live) = live() else { return };
+    let response = live.node.raft().with_raft_state(|_| ());
+    if SimRuntime::timeout(Duration::from_millis(TIMEOUT_MS), response).await.is_err() {
+        let why = format!("consensus on n{} is blocked while a slow command is applied", machine.node());
+        monitor.report(Violation::new(STEADY, why, []));
     }
 }
 

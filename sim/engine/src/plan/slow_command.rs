@@ -36,7 +36,8 @@ pub(super) fn draw_crowd(rng: &mut SplitMix, plan: RunPlan) -> RunPlan {
     };
     let workload = Workload {
         clients: clients as u32,
-        bursts_ms: vec![at_ms],
+        // The burst starts first, because a service may hold back all writes until its first one is applied.
+        bursts_ms: vec![at_ms - 100],
         burst_ops: burst_ops as u32,
         read_per_mille: 0,
         crash_per_mille: 1_000,
