@@ -88,6 +88,23 @@ step_workflow() {
     PATH="$conda:$PATH" actionlint .github/workflows/*.yml
 }
 
+# Compiles libFuzzer in two translation units. Its build script would parse the C++ library's headers for each file.
+build_libfuzzer() {
+    local manifest crate folder compile=(g++ -x c++ -std=c++17 -O2 -fPIC -fno-omit-frame-pointer -w -c)
+    manifest="$(cargo metadata --format-version 1 --locked --manifest-path fuzz/Cargo.toml |
+        jq -r '.packages[] | select(.name == "libfuzzer-sys") | .manifest_path')"
+    crate="$(dirname "$manifest")"
+    folder="$CARGO_TARGET_DIR/fuzz/$(basename "$crate")"
+    export CUSTOM_LIBFUZZER_PATH="$folder/libfuzzer.a"
+    [ ! -e "$CUSTOM_LIBFUZZER_PATH" ] || return 0
+    mkdir -p "$folder"
+    # A name in FuzzerFork conflicts with another file. The interceptors are only for programs without a sanitizer.
+    "${compile[@]}" -o "$folder/fork.o" "$crate/libfuzzer/FuzzerFork.cpp"
+    printf '#include "%s"\n' "$crate"/libfuzzer/*.cpp | grep -Ev 'Fuzzer(Fork|Interceptors)' |
+        "${compile[@]}" -o "$folder/rest.o" -
+    ar crs "$CUSTOM_LIBFUZZER_PATH" "$folder"/*.o
+}
+
 # Builds the targets with the instrumentation of `cargo fuzz build`, without compiling that tool first. Sets $fuzzers to
 # their folder.
 step_fuzz_build() {
@@ -98,13 +115,15 @@ step_fuzz_build() {
         # but has the allocator hooks without which libFuzzer ignores -malloc_limit_mb.
         -Zsanitizer=leak
     )
-    need g++ g++
+    need g++ g++ jq jq
+    build_libfuzzer
     host="$(rustc --print host-tuple)"
     export fuzzers="$CARGO_TARGET_DIR/fuzz/$host/release"
     # With RUSTC_BOOTSTRAP the stable compiler accepts -Z. With --target the flags do not apply to build scripts. A
     # separate directory avoids waiting for the lock of another build.
     RUSTC_BOOTSTRAP=1 RUSTFLAGS="${flags[*]}" cargo build --manifest-path fuzz/Cargo.toml --locked --bins --release \
-        --config=profile.release.{debug=false,codegen-units=1} --target "$host" --target-dir "$CARGO_TARGET_DIR/fuzz"
+        --config=profile.release.{debug=false,codegen-units=1,opt-level=\"s\"} \
+        --target "$host" --target-dir "$CARGO_TARGET_DIR/fuzz"
 }
 
 fuzz_target() { # <target>
