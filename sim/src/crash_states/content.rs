@@ -22,12 +22,11 @@ fn combine(hash: u128, value: u128) -> u128 {
 }
 
 fn hash_bytes(bytes: &[u8]) -> u128 {
-    bytes.chunks(8).fold(bytes.len() as u128, |hash, chunk| {
-        let mut word = [0; 8];
-        word[..chunk.len()].copy_from_slice(chunk);
-        let word = u64::from_le_bytes(word);
-        mix((hash >> 64) as u64 ^ word, hash as u64)
-    })
+    let (words, rest) = bytes.as_chunks::<16>();
+    let mut last = [0; 16];
+    last[..rest.len()].copy_from_slice(rest);
+    let hash = words.iter().fold(mix(bytes.len() as u64, 0), |hash, word| combine(hash, u128::from_le_bytes(*word)));
+    combine(hash, u128::from_le_bytes(last))
 }
 
 /// The bytes of a sector that is not all zero.
@@ -41,7 +40,7 @@ pub(crate) struct Sector {
 pub(crate) type SectorRef = Option<Arc<Sector>>;
 
 pub(crate) fn to_sector(bytes: [u8; SECTOR_BYTES]) -> SectorRef {
-    let zero = bytes.iter().all(|byte| *byte == 0);
+    let zero = bytes == [0; SECTOR_BYTES];
     (!zero).then(|| Arc::new(Sector { hash: hash_bytes(&bytes), bytes }))
 }
 
@@ -105,8 +104,12 @@ impl SparseFile {
             let (at, within) = split(offset + done as u64);
             let take = (SECTOR_BYTES - within).min(data.len() - done);
             let mut bytes = bytes_of(&self.sector(at));
-            bytes[within..within + take].copy_from_slice(&data[done..done + take]);
-            self.put(at, to_sector(bytes));
+            let new = &data[done..done + take];
+            // Recovery rewrites most sectors unchanged, and hashing is the largest cost here.
+            if bytes[within..within + take] != *new {
+                bytes[within..within + take].copy_from_slice(new);
+                self.put(at, to_sector(bytes));
+            }
             written.push(at);
             done += take;
         }

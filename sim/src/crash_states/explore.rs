@@ -220,8 +220,10 @@ impl Explorer {
                 }
                 if let Some(image) = image {
                     let disk = RecordingDisk::new(&image, None);
-                    let outcome = self.start(&disk).await.map(|(_, recovered)| recovered);
+                    let started = self.start(&disk).await;
+                    // Before the storage is dropped, which would commit once more.
                     disk.kill();
+                    let outcome = started.map(|(_, recovered)| recovered);
                     self.report.second_level += 1;
                     self.second.insert(key, outcome);
                 }
