@@ -65,7 +65,6 @@ fn seeds_are_deterministic_across_job_counts_and_processes() {
     assert_eq!(once.len(), 50);
     let distinct: std::collections::BTreeSet<_> = once.values().collect();
     assert_eq!(distinct.len(), 50, "different seeds have different hashes");
-    assert_eq!(once, sweep(REPEATED, 2, |_, _| ()).hashes, "again, with two jobs");
     let seeds = format!("{}..{}", REPEATED.start, REPEATED.end);
     let binary = std::env::var_os("SIM_BINARY").unwrap_or(env!("CARGO_BIN_EXE_sim").into());
     let output = Command::new(binary).args(["sweep", "--seeds", &seeds, "--jobs", "2", "--hashes"]).output();
@@ -73,7 +72,7 @@ fn seeds_are_deterministic_across_job_counts_and_processes() {
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     let elsewhere: BTreeMap<u64, u64> = text.lines().filter_map(hash_line).collect();
-    assert_eq!(once, elsewhere, "in another process");
+    assert_eq!(once, elsewhere, "in another process, with two jobs");
 }
 
 /// `seed 7 hash 00ff…`

@@ -57,7 +57,7 @@ fn path(file: &NamedTempFile) -> &str {
 
 #[test]
 fn merged_shards_equal_the_whole_sweep() {
-    let seeds = 20..29;
+    let seeds = 30..39;
     let whole = sweep(seeds.clone(), 1, |_, _| ());
     let expected = SweepRecord::new(&seeds, Shard::ALL, &whole);
     let mut hashes = BTreeMap::new();
@@ -66,7 +66,7 @@ fn merged_shards_equal_the_whole_sweep() {
     for index in (0..3).rev() {
         let config = SweepConfig { shard: shard(index, 3), ..SweepConfig::all(seeds.clone(), 2) };
         let summary = run_sweep(&config, |report, _| assert_eq!(report.seed % 3, index));
-        assert_eq!((summary.seeds, summary.end), (3, 29));
+        assert_eq!((summary.seeds, summary.end), (3, 39));
         let record = SweepRecord::new(&seeds, config.shard, &summary);
         assert_eq!(SweepRecord::from_json(&record.to_json()), Ok(record.clone()));
         records.push(record);
