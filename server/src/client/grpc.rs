@@ -23,7 +23,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 const PREFIX_BYTES: usize = 5;
 /// The flow control windows. HTTP/2's default of 64 KiB would throttle snapshots and lists.
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
-const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
+/// `bench` reads up to 16 streams of a connection in turn. The unread ones must not exhaust its window.
+const CONNECTION_WINDOW_BYTES: u32 = 64 * STREAM_WINDOW_BYTES;
 const HEADER_BYTES_MAX: u32 = 16 << 10;
 /// The limit on concurrent calls until the server has announced its own.
 const INITIAL_STREAMS_MAX: usize = 100;

@@ -199,4 +199,5 @@ fn bench_runs_each_grpc_load_within_its_prefix() {
     for flags in ["put --reads 50", "txn --rate 1", "put --compact-every 1", "leases --leases 1"] {
         assert_eq!(run(&format!("bench --load {flags}")).status.code(), Some(2), "{flags}");
     }
+    assert_eq!(run("bench --leases 5").status.code(), Some(2), "the default workload would write keys");
 }

@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, sleep_until, timeout_at};
 use tonic::{Code, Status};
 
+use super::grpc::explain;
 use super::stats::{BenchOp, BenchStats};
 use super::{Bench, BenchError, BenchResult, ClientTasks, PREFIX, RETRY_DELAY, not_connected, status_text};
 use crate::cli::common::{AdminError, eprint_line};
@@ -71,7 +72,9 @@ pub(super) async fn start(bench: &Arc<Bench>, api: &[Endpoint]) -> BenchResult<(
     eprint_line(&format!("writing {} keys", bench.keys));
     let fills: JoinSet<_> = (0..bench.clients as usize).map(|client| load.clone().fill(client)).collect();
     let filled: Result<(), Status> = fills.join_all().await.into_iter().collect();
-    filled.map_err(|error| BenchError::Nothing(status_text(&error)))?;
+    if let Err(status) = filled {
+        return Err(explain(&status, &api[0]).await);
+    }
     eprint_line(&format!("wrote them in {:.1} s", load.started.elapsed().as_secs_f64()));
 
     let stats = bench.start_stats();

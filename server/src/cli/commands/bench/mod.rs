@@ -6,7 +6,7 @@ mod rest;
 mod stats;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum, value_parser};
 use quorate_store::inside::util::comma_list::{CommaList, items};
@@ -71,6 +71,7 @@ pub struct Bench {
     compact_every: Option<u16>,
     /// With --load leases: number of leases
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=10_000_000))]
+    #[arg(requires = "load")]
     leases: u32,
     /// The same as -o json
     #[arg(long, hide = true)]
@@ -147,7 +148,12 @@ impl Bench {
         progress.abort();
         denial.map_or(Ok(()), |denial| Err(WithExitCode::of(&denial, BenchError::Nothing)))?;
         let rows = stats.rows(bench.clients).map_err(BenchError::Nothing)?;
-        stats.first_error().inspect(|error| eprint_line(&format!("the first error: {error}")));
+        if let Some(error) = stats.first_error() {
+            eprint_line(&format!("the first error: {error}"));
+            if Instant::now() < stats.end {
+                eprint_line("the run ended early, so its rates are too low");
+            }
+        }
         Ok(match if bench.json { OutputFormat::Json } else { bench.output.format } {
             OutputFormat::Text => table(&rows),
             OutputFormat::Json => serde_json::to_string(&rows).expect("rows are JSON") + "\n",

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use quorate_store::inside::etcd_messages::{LeaseGrantRequest, LeaseGrantResponse, LeaseId, LeaseKeepAliveResponse};
-use tokio::time::timeout_at;
+use tokio::time::{sleep_until, timeout_at};
 
 use super::connection::{BenchConnection, ensure, stream_ended};
 use crate::cli::commands::bench::stats::{BenchOp, BenchStats};
@@ -96,7 +96,9 @@ impl Renewer {
         let mut oldest_due = next_due;
         loop {
             let now = Instant::now();
-            if now >= stats.end {
+            // Renewals in flight at the end still count, or a final stall would go unnoticed.
+            if oldest_due >= stats.end {
+                sleep_until(stats.end.into()).await;
                 return Ok(());
             }
             while next_due <= now {
@@ -108,12 +110,9 @@ impl Renewer {
             let backlog = now.saturating_duration_since(oldest_due);
             ensure(backlog.as_secs() < SHORT_TTL_S as u64, "a renewal had no response within the TTL; lower --leases")?;
             let renewal = finish_renewal(&mut self.stream, self.leases[received % count]);
-            let Ok(outcome) = timeout_at(next_due.min(stats.end).into(), renewal).await else { continue };
+            let Ok(outcome) = timeout_at(next_due.into(), renewal).await else { continue };
             outcome?;
-            // Counting by the time of the response gives the true rate of a cluster that has fallen behind.
-            if now >= stats.warm_up_end {
-                stats.add(BenchOp::KeepAlive, oldest_due.elapsed(), Ok(()));
-            }
+            stats.record(BenchOp::KeepAlive, oldest_due, Ok(()));
             received += 1;
             oldest_due += interval;
         }

@@ -99,7 +99,7 @@ async fn prepare_each(bench: &Arc<Bench>, connections: Vec<BenchConnection>) -> 
 }
 
 /// The error for a failed preparation.
-async fn explain(status: &Status, node: &Endpoint) -> WithExitCode<BenchError> {
+pub(super) async fn explain(status: &Status, node: &Endpoint) -> WithExitCode<BenchError> {
     if let Some(denial) = AdminError::from_grpc_auth_failure(status) {
         return WithExitCode::of(&denial, BenchError::Nothing);
     }
