@@ -22,10 +22,7 @@ build_release() {
     cp -a "$built/.fingerprint" "$built/build" "$target/debug"
     find "$built/deps" -regex '.*\.\(rlib\|rmeta\|so\|d\)' ! -name 'libquorate*' ! -name 'libsim-*' -exec cp -at "$target/debug/deps" {} +
     # Cargo reuses a dependency only if its profile is the same: keep these in step with Cargo.toml.
-    flags+=('--config=profile.dev.package."*".'{opt-level=\"s\",codegen-units=1,debug-assertions=false})
-    for package in bytes crc32c libmimalloc-sys openraft redb; do
-        flags+=("--config=profile.dev.package.$package.opt-level=2")
-    done
+    flags+=('--config=profile.dev.package."*".'{opt-level=2,codegen-units=1,debug-assertions=false})
     for package in quorate quorate-core quorate-kv quorate-store quorate-server; do
         flags+=("--config=profile.dev.package.$package."{opt-level=0,debug=false})
     done
