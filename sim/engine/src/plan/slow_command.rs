@@ -32,7 +32,7 @@ pub(super) fn draw_crowd(rng: &mut SplitMix, plan: RunPlan) -> RunPlan {
     let (clients, burst_ops, for_ms) = if rng.chance(500) {
         (rng.between(15, 20), rng.between(130, 160), rng.between(3_000, 4_000))
     } else {
-        (4, rng.between(850, 950), rng.between(9_000, 10_000))
+        (4, rng.between(1_150, 1_250), rng.between(12_000, 13_000))
     };
     let workload = Workload {
         clients: clients as u32,
