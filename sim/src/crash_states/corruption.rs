@@ -4,12 +4,13 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use bytes::Bytes;
 use openraft_rt::AsyncRuntime;
 use quorate_core::log::format::{BLOCK_BYTES, parse_segment_name, segment_name};
 use quorate_sim::platform::SimRuntime;
 
-use super::content::CrashImage;
 use super::disk::RecordingDisk;
+use super::medium::CrashImage;
 use super::node::{NodeStorage, OpenFailure, RecoveredState, data_dir, fresh_identity};
 use super::script::{CrashHistory, record};
 use super::{CrashEffort, PlantedBug};
@@ -88,7 +89,7 @@ async fn open(image: &CrashImage, with_store: bool, n: u64) -> Result<RecoveredS
 impl Corrupter {
     async fn all(&mut self, effort: CrashEffort) -> Result<(), String> {
         let files: Vec<(PathBuf, Vec<u8>)> =
-            self.intact.files().map(|(path, content)| (path, content.bytes())).collect();
+            self.intact.files().map(|(path, content)| (path, content.first(content.len))).collect();
         for (path, bytes) in &files {
             self.flip_bits(path, bytes, effort.flip_every).await?;
             self.overwrite_blocks(path, bytes).await?;
@@ -147,7 +148,7 @@ impl Corrupter {
         }
         let mut image = self.intact.clone();
         let file = image.file_mut(path).ok_or("no such file")?;
-        file.write(at as u64, new);
+        file.write(at as u64, &Bytes::copy_from_slice(new));
         self.starts += 1;
         if self.starts.is_multiple_of(64) {
             SimRuntime::sleep(Duration::from_millis(50)).await;

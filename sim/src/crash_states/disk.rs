@@ -10,12 +10,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use bytes::Bytes;
 use quorate_core::disk::{Disk, File, OpenMode, Step, Wake, Worker};
 use quorate_core::log::format::{BATCH_HEADER_BYTES, BatchKind, decode_batch_header, parse_segment_name};
+use quorate_sim::platform::medium::FileChange;
 
 use super::PlantedBug;
-use super::content::CrashImage;
-use super::medium::CrashMedium;
+use super::medium::{CrashImage, CrashMedium};
 
 fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -192,6 +193,10 @@ fn dead() -> io::Error {
     io::Error::other("this process is dead")
 }
 
+fn not_found() -> io::Error {
+    io::ErrorKind::NotFound.into()
+}
+
 impl RecordingState {
     fn sync_fails(&mut self) -> bool {
         let left = self.fail_sync;
@@ -222,7 +227,7 @@ fn name(path: &Path) -> &str {
 pub(crate) struct RecordingFile {
     disk: RecordingDisk,
     path: PathBuf,
-    inode: u64,
+    inode: usize,
     writable: bool,
 }
 
@@ -271,7 +276,7 @@ impl File for RecordingFile {
         let what = |name: &str| format!("{name}: write {} bytes at {offset}", data.len());
         self.change(what, |state| {
             if !self.drops_write(state, offset, data) {
-                state.medium.write(self.inode, offset, data);
+                state.medium.change(self.inode, FileChange::Write { offset, data: Bytes::copy_from_slice(data) });
             }
             Ok(())
         })
@@ -280,14 +285,14 @@ impl File for RecordingFile {
     fn len(&self) -> io::Result<u64> {
         let state = self.disk.lock();
         self.disk.alive(&state)?;
-        Ok(state.medium.content(self.inode).len())
+        Ok(state.medium.content(self.inode).len)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.change(
             |name| format!("{name}: set length {len}"),
             |state| {
-                state.medium.set_len(self.inode, len);
+                state.medium.change(self.inode, FileChange::SetLen(len));
                 Ok(())
             },
         )
@@ -297,8 +302,8 @@ impl File for RecordingFile {
         self.change(
             |name| format!("{name}: allocate {len}"),
             |state| {
-                let len = state.medium.content(self.inode).len().max(len);
-                state.medium.set_len(self.inode, len);
+                let len = state.medium.content(self.inode).len.max(len);
+                state.medium.change(self.inode, FileChange::SetLen(len));
                 Ok(())
             },
         )
@@ -339,14 +344,9 @@ impl Disk for RecordingDisk {
             (Some(_), OpenMode::CreateNew) => return Err(io::ErrorKind::AlreadyExists.into()),
             (Some(inode), _) => inode,
             (None, OpenMode::Read | OpenMode::Existing) => return Err(io::ErrorKind::NotFound.into()),
-            (None, _) => self.change(
-                || format!("{name}: create"),
-                |state| {
-                    let inode = state.medium.create();
-                    let linked = state.medium.link(dir, name, Some(inode));
-                    if linked { Ok(inode) } else { Err(io::ErrorKind::NotFound.into()) }
-                },
-            )?,
+            (None, _) => {
+                self.change(|| format!("{name}: create"), |state| state.medium.create(dir, name).ok_or_else(not_found))?
+            }
         };
         Ok(RecordingFile { disk: self.clone(), path: path.to_owned(), inode, writable: mode != OpenMode::Read })
     }
@@ -354,7 +354,7 @@ impl Disk for RecordingDisk {
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let state = self.lock();
         self.alive(&state)?;
-        state.medium.list(dir).ok_or_else(|| io::ErrorKind::NotFound.into())
+        state.medium.list(dir).ok_or_else(not_found)
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
@@ -374,14 +374,7 @@ impl Disk for RecordingDisk {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         let (dir, name) = parts(path)?;
-        self.change(
-            || format!("{name}: remove"),
-            |state| {
-                state.medium.find(dir, name).ok_or(io::ErrorKind::NotFound)?;
-                state.medium.link(dir, name, None);
-                Ok(())
-            },
-        )
+        self.change(|| format!("{name}: remove"), |state| state.medium.remove(dir, name).ok_or_else(not_found))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -389,12 +382,7 @@ impl Disk for RecordingDisk {
         let (_, to) = parts(to)?;
         self.change(
             || format!("{from}: rename to {to}"),
-            |state| {
-                let inode = state.medium.find(dir, from).ok_or(io::ErrorKind::NotFound)?;
-                state.medium.link(dir, from, None);
-                state.medium.link(dir, to, Some(inode));
-                Ok(())
-            },
+            |state| state.medium.rename(dir, from, to).ok_or_else(not_found),
         )
     }
 
@@ -406,8 +394,10 @@ impl Disk for RecordingDisk {
                     state.medium.sync_dir_failed(dir);
                     return Err(io::Error::other("the sync of the directory failed"));
                 }
-                let lie = state.record && self.has_bug(PlantedBug::DirSyncIsNoop);
-                if lie || state.medium.sync_dir(dir) { Ok(()) } else { Err(io::ErrorKind::NotFound.into()) }
+                if state.record && self.has_bug(PlantedBug::DirSyncIsNoop) {
+                    return Ok(());
+                }
+                state.medium.sync_dir(dir).ok_or_else(not_found)
             },
         )
     }

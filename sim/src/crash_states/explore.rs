@@ -9,9 +9,9 @@ use quorate::inside::DynDisk;
 use quorate_sim::SplitMix;
 use quorate_sim::platform::SimRuntime;
 
-use super::content::CrashImage;
+use super::choices::{CrashChoices, Picks};
 use super::disk::{PowerLossPoint, RecordingDisk};
-use super::medium::CrashChoices;
+use super::medium::CrashImage;
 use super::model::DurabilityModel;
 use super::node::{NodeStorage, RecoveredState, fresh_identity};
 use super::script::{CrashHistory, record, write_more};
@@ -105,20 +105,20 @@ pub(super) async fn explore(
     Ok(explorer.report)
 }
 
-/// The states to try at a point, deduplicated by key. Those in `known` are returned without their image.
+/// The states to try at a point, deduplicated by key. Those in `known` are returned without their picks.
 fn states(
     choices: &CrashChoices<'_>,
     limit: u64,
     samples: usize,
     rng: &mut SplitMix,
     known: &BTreeMap<u128, RecoveryResult>,
-) -> (u64, bool, BTreeMap<u128, Option<CrashImage>>) {
+) -> (u64, bool, BTreeMap<u128, Option<Vec<usize>>>) {
     let mut built = 0;
     let mut found = BTreeMap::new();
-    let mut each = |image: CrashImage| {
+    let mut each = |picks: &Picks| {
         built += 1;
-        let key = image.key();
-        found.entry(key).or_insert_with(|| (!known.contains_key(&key)).then_some(image));
+        let key = choices.key(picks);
+        found.entry(key).or_insert_with(|| (!known.contains_key(&key)).then(|| picks.to_vec()));
     };
     let exhaustive = choices.count() <= limit;
     if exhaustive {
@@ -136,19 +136,19 @@ impl Explorer {
         model: &DurabilityModel,
         checked: &mut BTreeSet<u128>,
     ) -> Result<(), String> {
-        let choices = point.medium.choices();
+        let choices = CrashChoices::of(&point.medium);
         let limit = if self.with_store { self.effort.exhaustive_store_max } else { self.effort.exhaustive_max };
         let (built, exhaustive, found) = states(&choices, limit, self.effort.samples, &mut self.rng, &self.first);
         self.report.points += 1;
         self.report.exhaustive += u64::from(exhaustive);
         self.report.combinations_max = self.report.combinations_max.max(choices.count());
         self.report.states += built;
-        for (key, image) in found {
+        for (key, picks) in found {
             if !checked.insert(key) {
                 continue;
             }
-            if let Some(image) = image {
-                let outcome = self.examine(&image).await;
+            if let Some(picks) = picks {
+                let outcome = self.examine(&choices.image(&picks)).await;
                 self.report.recovered += 1;
                 self.first.insert(key, outcome);
             }
@@ -173,7 +173,7 @@ impl Explorer {
     /// Inspects an image, starts a node on it, writes to it, kills it and starts it again.
     async fn examine(&mut self, image: &CrashImage) -> RecoveryResult {
         let disk = RecordingDisk::new(image, None);
-        let every = if self.with_store { self.effort.second_level_every } else { 1 };
+        let every = if self.with_store { self.effort.second_level_store_every } else { self.effort.second_level_every };
         let deeper = self.report.recovered.is_multiple_of(every);
         if deeper {
             disk.record();
@@ -211,15 +211,15 @@ impl Explorer {
         let limit = if self.with_store { 16 } else { self.effort.exhaustive_max };
         let mut checked = BTreeSet::new();
         for (number, point) in points.iter().enumerate() {
-            let choices = point.medium.choices();
+            let choices = CrashChoices::of(&point.medium);
             let samples = self.effort.second_level_samples;
             let (_, _, found) = states(&choices, limit, samples, &mut self.rng, &self.second);
-            for (key, image) in found {
+            for (key, picks) in found {
                 if !checked.insert(key) {
                     continue;
                 }
-                if let Some(image) = image {
-                    let disk = RecordingDisk::new(&image, None);
+                if let Some(picks) = picks {
+                    let disk = RecordingDisk::new(&choices.image(&picks), None);
                     let started = self.start(&disk).await;
                     // Before the storage is dropped, which would commit once more.
                     disk.kill();

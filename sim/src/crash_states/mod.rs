@@ -10,7 +10,7 @@
 //!                                        └─► its own points: a power loss during recovery
 //! ```
 //!
-//! The legal states follow from the contract in [`quorate_core::disk`]. At a point with few combinations, all are
+//! The legal states are those of the simulator's disk model. At a point with few combinations, all are
 //! recovered. Otherwise the sample is: all changes lost, all kept, each single change lost or kept, and random
 //! combinations with torn sectors. The report counts the points of each kind.
 //!
@@ -19,10 +19,11 @@
 //! power loss alone must never be reported as corruption. Conversely, [`corrupt`] changes blocks of a fully durable
 //! medium: no data may then be lost or invented without a report of corruption.
 
-mod content;
+mod choices;
 mod corruption;
 mod disk;
 mod explore;
+mod hash;
 mod histories;
 mod medium;
 mod model;
@@ -68,8 +69,10 @@ pub struct CrashEffort {
     pub exhaustive_store_max: u64,
     /// How many random combinations are tried at any other point.
     pub samples: usize,
-    /// With a store, every n-th recovered state is also tested with power losses during its recovery.
+    /// Every n-th recovered state is also tested with power losses during its recovery.
     pub second_level_every: u64,
+    /// The same for histories with a store.
+    pub second_level_store_every: u64,
     /// How many random combinations are tried at a point of such a recovery that has too many.
     pub second_level_samples: usize,
     /// In corruption mode, a bit is flipped in every n-th byte.
@@ -80,12 +83,13 @@ pub struct CrashEffort {
 }
 
 impl CrashEffort {
-    /// For every build: less than a minute on two cores, with this workspace's code not optimised.
+    /// For every build: less than a minute on two cores.
     pub const CI: Self = Self {
         exhaustive_max: 1 << 12,
         exhaustive_store_max: 1 << 7,
         samples: 24,
-        second_level_every: 64,
+        second_level_every: 3,
+        second_level_store_every: 64,
         second_level_samples: 2,
         flip_every: 61,
         corrupt_store_every: 23,
@@ -95,7 +99,8 @@ impl CrashEffort {
         exhaustive_max: 1 << 14,
         exhaustive_store_max: 1 << 12,
         samples: 400,
-        second_level_every: 16,
+        second_level_every: 1,
+        second_level_store_every: 16,
         second_level_samples: 16,
         flip_every: 7,
         corrupt_store_every: 1,

@@ -15,8 +15,9 @@ use quorate_core::{Entry, FEATURE_LEVEL, LogId, Member, Membership, NodeId, Payl
 use quorate_sim::platform::SimRuntime;
 
 use super::PlantedBug;
-use super::content::CrashImage;
+use super::choices::CrashChoices;
 use super::disk::{PowerLossPoint, RecordingDisk};
+use super::medium::CrashImage;
 use super::model::{DurabilityModel, ScriptMark, apply_entry};
 use super::node::{NodeStorage, RecoveredState, StoreContent, fresh_identity};
 
@@ -392,7 +393,7 @@ impl ScriptDriver {
         }
         self.disk = match end {
             Shutdown::PowerLost => {
-                let image = self.disk.medium().choices().all_lost();
+                let image = CrashChoices::of(&self.disk.medium()).all_lost();
                 self.disk.power_loss(&image)
             }
             _ => self.disk.kill(),

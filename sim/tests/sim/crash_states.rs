@@ -3,7 +3,17 @@ use sim::crash_states::{CrashEffort, PlantedBug, all, corrupt, crash};
 
 #[test]
 fn crash_states_keep_acknowledged_writes_and_corruption_is_detected() {
-    match all(CrashEffort::CI, 2, |line| println!("{line}")) {
+    check_all(CrashEffort::CI);
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn more_crash_states_keep_acknowledged_writes() {
+    check_all(CrashEffort { second_level_every: 1, second_level_store_every: 16, ..CrashEffort::CI });
+}
+
+fn check_all(effort: CrashEffort) {
+    match all(effort, 2, |line| println!("{line}")) {
         Ok(totals) => {
             println!("{totals}");
             assert!(totals.recovered > 8_000 && totals.second_level > 50_000 && totals.corrupted > 5_000, "{totals}");

@@ -45,6 +45,9 @@ use threads::{OnThread, SimSpawner};
 pub use channels::{SimMpsc, SimMpscReceiver, SimMpscSender, SimMpscWeakSender, SimMutex, SimMutexGuard};
 pub use channels::{SimOneshot, SimOneshotSender};
 pub use clock::{DRIFT_PPM_MAX, SimInstant, Sleep};
+// For the tests of Quorate itself: it may change in any release.
+#[doc(hidden)]
+pub use disk::medium;
 pub use disk::{
     CRASH_POINTS, CorruptBytes, Corruption, CrashPoint, DiskCounters, DiskFailure, DiskProfile, Drive, FileClass,
     OperationKind,

@@ -12,7 +12,7 @@
 //! simulated time at which it takes effect. No task needs to be awake at those times: operations are settled in time
 //! order when the step ends or a kill interrupts it.
 
-mod image;
+pub mod medium;
 mod points;
 mod state;
 
@@ -28,7 +28,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::disk::{Disk, File, OpenMode, Step, Wake, Worker};
 
-use self::image::FileChange;
+use self::medium::FileChange;
 pub use self::points::{CRASH_POINTS, CrashPoint, FileClass, OperationKind};
 pub use self::state::{DiskFailure, Snapshot, Trap, TrapKind};
 use self::state::{DiskState, Inode};
@@ -92,9 +92,9 @@ pub struct DiskCounters {
     pub syncs: u64,
     /// Operations that a kill undid.
     pub undone: u64,
-    /// Unsynced writes of a sector that a power loss or a failed sync kept.
+    /// Unsynced changes of a sector that a power loss or a failed sync kept.
     pub sectors_kept: u64,
-    /// Unsynced writes of a sector that a power loss or a failed sync lost.
+    /// Unsynced changes of a sector that a power loss or a failed sync lost.
     pub sectors_lost: u64,
     /// Writes in flight that a power loss tore.
     pub torn_writes: u64,

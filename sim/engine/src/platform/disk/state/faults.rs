@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use quorate_core::disk::Wake;
 
-use super::super::image::{FileChange, FileContent};
+use super::super::medium::{FileChange, FileContent};
 use super::super::points::{CRASH_POINTS, CrashPoint, DiskOperation, FileClass, OperationKind};
 use super::super::{CorruptBytes, Corruption, DiskProfile};
 use super::{DiskAction, DiskState, EntryChange, Inode, SimDir};
@@ -318,15 +318,14 @@ impl DiskState {
         self.read_only = false;
         self.cut = None;
         for (dir, files) in &snapshot.0 {
-            let mut entries = SimDir::default();
+            let mut entries = BTreeMap::new();
             for SnapshotFile { name, label, class, content } in files {
                 let id = self.number();
                 let content = Mutex::new(content.durable());
                 let inode = Arc::new(Inode { id, label: label.clone(), class: *class, content });
-                entries.cache.insert(name.clone(), inode);
+                entries.insert(name.clone(), inode);
             }
-            entries.durable = entries.cache.clone();
-            self.dirs.insert(dir.clone(), entries);
+            self.dirs.insert(dir.clone(), SimDir::new(entries));
         }
         let files = snapshot.0.values().map(|files| files.len() as u64).sum();
         self.event(now, "disk exchange", "", [files, 0], &[]);

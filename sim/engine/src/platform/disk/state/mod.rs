@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::image::{FileChange, FileContent, Undo};
+use super::medium::{self, Directory, FileChange, FileContent, Undo};
 use super::points::{DiskOperation, FileClass, OperationKind};
 use super::{CorruptBytes, DiskCounters, DiskProfile, SimWake};
 use crate::SplitMix;
@@ -33,62 +33,10 @@ impl Inode {
     }
 }
 
-type DirEntries = BTreeMap<String, Arc<Inode>>;
-
-#[derive(Debug, Default)]
-struct SimDir {
-    cache: DirEntries,
-    durable: DirEntries,
-    /// Changes that took effect since the last successful sync of the directory, in order.
-    unsynced: Vec<EntryChange>,
-}
-
-#[derive(Clone, Debug)]
-enum EntryChange {
-    Create { name: String, inode: Arc<Inode> },
-    Remove { name: String, inode: Arc<Inode> },
-    Rename { from: String, to: String, inode: Arc<Inode>, replaced: Option<Arc<Inode>> },
-}
+type SimDir = Directory<Arc<Inode>>;
+type EntryChange = medium::EntryChange<Arc<Inode>>;
 
 impl EntryChange {
-    fn apply(&self, entries: &mut DirEntries) {
-        match self {
-            Self::Create { name, inode } => _ = entries.insert(name.clone(), inode.clone()),
-            Self::Remove { name, .. } => _ = entries.remove(name),
-            Self::Rename { from, to, inode, .. } => {
-                entries.remove(from);
-                entries.insert(to.clone(), inode.clone());
-            }
-        }
-    }
-
-    fn undo(&self, entries: &mut DirEntries) {
-        match self {
-            Self::Create { name, .. } => _ = entries.remove(name),
-            Self::Remove { name, inode } => _ = entries.insert(name.clone(), inode.clone()),
-            Self::Rename { from, to, inode, replaced } => {
-                match replaced {
-                    Some(replaced) => _ = entries.insert(to.clone(), replaced.clone()),
-                    None => _ = entries.remove(to),
-                }
-                entries.insert(from.clone(), inode.clone());
-            }
-        }
-    }
-
-    fn names(&self) -> [&String; 2] {
-        match self {
-            Self::Create { name, .. } | Self::Remove { name, .. } => [name, name],
-            Self::Rename { from, to, .. } => [from, to],
-        }
-    }
-
-    fn inode(&self) -> &Arc<Inode> {
-        match self {
-            Self::Create { inode, .. } | Self::Remove { inode, .. } | Self::Rename { inode, .. } => inode,
-        }
-    }
-
     fn operation_kind(&self) -> OperationKind {
         match self {
             Self::Create { .. } => OperationKind::Create,
@@ -102,31 +50,6 @@ impl EntryChange {
             Self::Create { .. } => "disk create",
             Self::Remove { .. } => "disk remove",
             Self::Rename { .. } => "disk rename",
-        }
-    }
-}
-
-impl SimDir {
-    fn sync(&mut self) {
-        for change in self.unsynced.drain(..) {
-            change.apply(&mut self.durable);
-        }
-    }
-
-    /// An arbitrary part of the unsynced changes reaches the medium. The changes of one name survive in order: a change
-    /// that depends on a lost one is lost.
-    fn persist_partially(&mut self, rng: &mut SplitMix, counters: &mut DiskCounters) {
-        let changes = std::mem::take(&mut self.unsynced);
-        let mode = if changes.is_empty() { 0 } else { rng.below(4) };
-        let mut lost = BTreeSet::new();
-        for change in changes {
-            let keep = mode == 1 || (mode > 1 && rng.chance(500));
-            if keep && !change.names().iter().any(|name| lost.contains(*name)) {
-                change.apply(&mut self.durable);
-            } else {
-                lost.extend(change.names().map(String::clone));
-                counters.entries_lost += 1;
-            }
         }
     }
 }

@@ -1,158 +1,22 @@
 //! The content of a file: the page cache that reads see, the medium that survives a power loss, and their difference.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
-use super::{Corruption, DiskCounters};
+use super::super::{Corruption, DiskCounters};
+use super::ItemVersions;
+use super::image::{FileChange, FileImage, PAGE, SECTOR, Undo, pieces};
 use crate::SplitMix;
 
-const PAGE: u64 = 4096;
-const SECTOR: u64 = 512;
 /// With more dirty bytes than this, they are written back without a sync, as a kernel does.
 const WRITE_BACK_BYTES: usize = 8 << 20;
 
-/// [`PAGE`] bytes. A page that was written whole is a slice of the written buffer, in the cache and on the medium.
-type CachePage = Bytes;
-
-/// Sparse content: a missing page is all zeros, and so is the part of a page past the length.
-#[derive(Clone, Debug, Default)]
-pub(super) struct FileImage {
-    pub(super) len: u64,
-    pages: BTreeMap<u64, CachePage>,
-}
-
-/// The data that undoes one change of an image.
-#[derive(Debug)]
-pub(super) struct Undo {
-    len: u64,
-    pages: Vec<(u64, Option<CachePage>)>,
-}
-
-/// A change of a file's content or length.
-#[derive(Clone, Debug)]
-pub(super) enum FileChange {
-    Write { offset: u64, data: Bytes },
-    SetLen(u64),
-}
-
-/// Splits `offset..offset + len` at multiples of `unit`: (unit number, offset of the piece, its length).
-fn pieces(offset: u64, len: u64, unit: u64) -> impl Iterator<Item = (u64, u64, u64)> {
-    let end = offset + len;
-    (offset / unit..end.div_ceil(unit)).filter(move |_| len > 0).map(move |number| {
-        let start = offset.max(number * unit);
-        (number, start, end.min((number + 1) * unit) - start)
-    })
-}
-
-/// The length of a file after a write. A write of no bytes changes nothing, at any offset.
-fn length_after(len: u64, offset: u64, written: usize) -> u64 {
-    if written == 0 { len } else { len.max(offset + written as u64) }
-}
-
-/// A page with these bytes at `start`; a missing page is all zeros.
-fn overwritten(old: Option<&CachePage>, start: usize, bytes: &[u8]) -> CachePage {
-    let mut page = old.map_or_else(|| vec![0; PAGE as usize], |old| old.to_vec());
-    page[start..start + bytes.len()].copy_from_slice(bytes);
-    page.into()
-}
-
-impl FileImage {
-    /// The end of the last page that exists, at most the length.
-    pub(super) fn written_len(&self) -> u64 {
-        self.pages.last_key_value().map_or(0, |(page, _)| (page + 1) * PAGE).min(self.len)
-    }
-
-    pub(super) fn read(&self, offset: u64, buf: &mut [u8]) -> usize {
-        let len = self.len.saturating_sub(offset).min(buf.len() as u64);
-        for (page, start, piece) in pieces(offset, len, PAGE) {
-            let to = &mut buf[(start - offset) as usize..][..piece as usize];
-            match self.pages.get(&page) {
-                Some(page) => to.copy_from_slice(&page[(start % PAGE) as usize..][..piece as usize]),
-                None => to.fill(0),
-            }
-        }
-        len as usize
-    }
-
-    /// The first `len` bytes, or all if there are fewer.
-    pub(super) fn first(&self, len: u64) -> Vec<u8> {
-        let len = len.min(self.len) as usize;
-        let mut bytes = Vec::with_capacity(len.next_multiple_of(PAGE as usize));
-        for (number, page) in self.pages.range(..(len as u64).div_ceil(PAGE)) {
-            bytes.resize((number * PAGE) as usize, 0);
-            bytes.extend_from_slice(page);
-        }
-        bytes.resize(len, 0);
-        bytes
-    }
-
-    /// `len` bytes from `offset`, zeros where there are none.
-    fn block(&self, offset: u64, len: u64) -> Vec<u8> {
-        let mut block = vec![0; len as usize];
-        self.read(offset, &mut block);
-        block
-    }
-
-    pub(super) fn write(&mut self, offset: u64, data: &Bytes) {
-        for (number, start, piece) in pieces(offset, data.len() as u64, PAGE) {
-            let from = (start - offset) as usize;
-            let piece = data.slice(from..from + piece as usize);
-            let page = match self.pages.get(&number) {
-                _ if piece.len() == PAGE as usize => piece,
-                old => overwritten(old, (start % PAGE) as usize, &piece),
-            };
-            self.pages.insert(number, page);
-        }
-        self.len = length_after(self.len, offset, data.len());
-    }
-
-    pub(super) fn set_len(&mut self, len: u64) {
-        if len < self.len {
-            self.pages.split_off(&len.div_ceil(PAGE));
-            if let Some(page) = self.pages.get_mut(&(len / PAGE)) {
-                let kept = (len % PAGE) as usize;
-                *page = overwritten(Some(page), kept, &vec![0; PAGE as usize - kept]);
-            }
-        }
-        self.len = len;
-    }
-
-    fn apply(&mut self, change: &FileChange) {
-        match change {
-            FileChange::Write { offset, data } => self.write(*offset, data),
-            FileChange::SetLen(len) => self.set_len(*len),
-        }
-    }
-
-    fn undo_of(&self, change: &FileChange) -> Undo {
-        let pages = match change {
-            FileChange::Write { offset, data } => pieces(*offset, data.len() as u64, PAGE)
-                .map(|(page, ..)| (page, self.pages.get(&page).cloned()))
-                .collect(),
-            FileChange::SetLen(len) => {
-                self.pages.range(len / PAGE..).map(|(page, content)| (*page, Some(content.clone()))).collect()
-            }
-        };
-        Undo { len: self.len, pages }
-    }
-
-    fn undo(&mut self, undo: Undo) {
-        for (number, page) in undo.pages {
-            match page {
-                Some(page) => _ = self.pages.insert(number, page),
-                None => _ = self.pages.remove(&number),
-            }
-        }
-        self.len = undo.len;
-    }
-}
-
 /// A file's content, independent of its name.
-#[derive(Debug, Default)]
-pub(super) struct FileContent {
-    pub(super) cache: FileImage,
-    pub(super) medium: FileImage,
+#[derive(Clone, Debug, Default)]
+pub struct FileContent {
+    /// What reads see.
+    pub cache: FileImage,
+    /// What is left after a power loss that loses all unsynced changes.
+    pub medium: FileImage,
     /// Changes that took effect since the last successful sync, in order: any part of them may be on the medium.
     unsynced: Vec<FileChange>,
     unsynced_bytes: usize,
@@ -160,28 +24,46 @@ pub(super) struct FileContent {
     reserved: u64,
 }
 
+/// The values of a file's length and sectors, of which a power loss leaves one each.
+#[derive(Clone, Debug, Default)]
+pub struct FileVersions {
+    /// The durable length, and each length since.
+    pub lengths: Vec<u64>,
+    /// By the number of the sector.
+    pub sectors: ItemVersions<u64, Bytes>,
+}
+
 impl FileContent {
+    /// A file whose content is durable.
+    pub fn new(image: FileImage) -> Self {
+        Self { cache: image.clone(), medium: image, ..Self::default() }
+    }
+
     /// A separate file with the medium's content, in its cache, too.
-    pub(super) fn durable(&self) -> Self {
-        let cache = self.medium.clone();
-        let medium = self.medium.clone();
-        Self { cache, medium, reserved: self.reserved.min(self.medium.len), ..Self::default() }
+    pub(crate) fn durable(&self) -> Self {
+        Self { reserved: self.reserved.min(self.medium.len), ..Self::new(self.medium.clone()) }
+    }
+
+    /// Makes a change that takes effect at once, and is not written back before a sync.
+    pub fn change(&mut self, change: FileChange) {
+        self.cache.apply(&change);
+        self.unsynced.push(change);
     }
 
     /// Makes a change visible.
-    pub(super) fn execute(&mut self, change: &FileChange) -> Undo {
+    pub(crate) fn execute(&mut self, change: &FileChange) -> Undo {
         let undo = self.cache.undo_of(change);
         self.cache.apply(change);
         undo
     }
 
     /// Undoes a change that never took effect; the caller starts with the last change.
-    pub(super) fn undo(&mut self, undo: Undo) {
+    pub(crate) fn undo(&mut self, undo: Undo) {
         self.cache.undo(undo);
     }
 
     /// Records that the change has reached the operating system.
-    pub(super) fn take_effect(&mut self, change: FileChange) {
+    pub(crate) fn take_effect(&mut self, change: FileChange) {
         if let FileChange::Write { data, .. } = &change {
             self.unsynced_bytes += data.len();
         }
@@ -192,23 +74,24 @@ impl FileContent {
     }
 
     /// Bytes that a sync would have to write.
-    pub(super) fn unsynced_bytes(&self) -> usize {
+    pub(crate) fn unsynced_bytes(&self) -> usize {
         self.unsynced_bytes
     }
 
-    pub(super) fn sync(&mut self) {
+    /// Makes all changes durable.
+    pub fn sync(&mut self) {
         for change in self.unsynced.drain(..) {
             self.medium.apply(&change);
         }
         self.unsynced_bytes = 0;
     }
 
-    pub(super) fn reserve(&mut self, len: u64) {
+    pub(crate) fn reserve(&mut self, len: u64) {
         self.reserved = self.reserved.max(len);
     }
 
     /// Bytes of disk space that the file would take after `change`.
-    pub(super) fn space_after(&self, change: Option<&FileChange>) -> u64 {
+    pub(crate) fn space_after(&self, change: Option<&FileChange>) -> u64 {
         let len = if let Some(FileChange::SetLen(len)) = change { *len } else { self.cache.len };
         // Truncating a file frees its allocation.
         let from = self.reserved.min(len).div_ceil(PAGE);
@@ -221,19 +104,19 @@ impl FileContent {
     }
 
     /// Bytes that `change` overwrites, in whole pages.
-    pub(super) fn overwritten_by(&self, change: &FileChange) -> u64 {
+    pub(crate) fn overwritten_by(&self, change: &FileChange) -> u64 {
         let FileChange::Write { offset, data } = change else { return 0 };
         let touched = pieces(*offset, data.len() as u64, PAGE);
         touched.filter(|(page, ..)| self.cache.pages.contains_key(page)).count() as u64 * PAGE
     }
 
-    pub(super) fn has_unsynced_writes(&self) -> bool {
+    pub(crate) fn has_unsynced_writes(&self) -> bool {
         self.unsynced.iter().any(|change| matches!(change, FileChange::Write { .. }))
     }
 
     /// As [`FileContent::sync`], but one written block stays on the medium as it was. Returns its offset and
     /// its new content; `None` if no block was left out.
-    pub(super) fn sync_but_one(&mut self, rng: &mut SplitMix, block: u64) -> Option<(u64, Vec<u8>)> {
+    pub(crate) fn sync_but_one(&mut self, rng: &mut SplitMix, block: u64) -> Option<(u64, Vec<u8>)> {
         let touched = |change: &FileChange| match change {
             FileChange::Write { offset, data } => pieces(*offset, data.len() as u64, block).map(|(n, ..)| n).collect(),
             FileChange::SetLen(_) => Vec::new(),
@@ -247,7 +130,7 @@ impl FileContent {
     }
 
     /// Changes bytes on the medium but not in the cache, up to the end of the file. Returns whether anything changed.
-    pub(super) fn overwrite(&mut self, offset: u64, bytes: &[u8]) -> bool {
+    pub(crate) fn overwrite(&mut self, offset: u64, bytes: &[u8]) -> bool {
         let len = self.medium.len.saturating_sub(offset).min(bytes.len() as u64);
         let bytes = &bytes[..len as usize];
         let changes = self.medium.block(offset, len) != bytes;
@@ -257,7 +140,7 @@ impl FileContent {
 
     /// Changes bytes on the medium, and in the cache, too, if `seen`. Returns the changed offsets. Skips bytes that are
     /// dirty in the cache, and those past the end.
-    pub(super) fn corrupt(&mut self, offset: u64, how: Corruption, seen: bool, rng: &mut SplitMix) -> Vec<u64> {
+    pub(crate) fn corrupt(&mut self, offset: u64, how: Corruption, seen: bool, rng: &mut SplitMix) -> Vec<u64> {
         let len = how.len().min(self.medium.len.min(self.cache.len).saturating_sub(offset));
         let before = self.medium.block(offset, len);
         if before != self.cache.block(offset, len) {
@@ -288,7 +171,7 @@ impl FileContent {
     }
 
     /// Drops clean pages from the cache, so that they are read from the medium again.
-    pub(super) fn evict(&mut self) {
+    pub(crate) fn evict(&mut self) {
         self.cache = self.medium.clone();
         for change in &self.unsynced {
             self.cache.apply(change);
@@ -296,78 +179,76 @@ impl FileContent {
     }
 
     /// Drops the cache: the file has the content of the medium.
-    pub(super) fn forget_cache(&mut self) {
+    pub(crate) fn forget_cache(&mut self) {
         self.cache = self.medium.clone();
     }
 
-    /// An arbitrary part of the unsynced changes reaches the medium; the rest is lost.
-    ///
-    /// Length changes are metadata: a prefix of them survives. Each 512-byte sector gets its content after some number
-    /// of the writes to it. A write past a lost truncation went to blocks that no longer belong to the file.
-    pub(super) fn persist_partially(&mut self, rng: &mut SplitMix, counters: &mut DiskCounters) {
-        self.unsynced_bytes = 0;
-        let changes = std::mem::take(&mut self.unsynced);
-        if changes.is_empty() {
-            return;
+    /// The values that the length and the sectors have had since the last sync.
+    pub fn versions(&self) -> FileVersions {
+        let mut versions = FileVersions { lengths: vec![self.medium.len], sectors: ItemVersions::new() };
+        if self.unsynced.is_empty() {
+            return versions;
         }
-        let mode = rng.below(4);
-        let mut kept_of = |total: u64| match mode {
-            0 => 0,
-            1 => total,
-            _ => rng.below(total + 1),
-        };
-
-        let mut lengths = vec![self.medium.len];
-        let mut touches: BTreeMap<u64, u64> = BTreeMap::new();
-        for change in &changes {
-            let last = *lengths.last().expect("it starts with one");
-            let len = match change {
-                FileChange::SetLen(len) => *len,
+        let mut image = self.medium.clone();
+        for change in &self.unsynced {
+            let changed: Vec<u64> = match change {
                 FileChange::Write { offset, data } => {
-                    for (sector, ..) in pieces(*offset, data.len() as u64, SECTOR) {
-                        *touches.entry(sector).or_default() += 1;
-                    }
-                    length_after(last, *offset, data.len())
+                    pieces(*offset, data.len() as u64, SECTOR).map(|(sector, ..)| sector).collect()
                 }
+                FileChange::SetLen(len) if *len < image.len => {
+                    image.sectors_from(len / SECTOR).map(|(sector, _)| sector).collect()
+                }
+                FileChange::SetLen(_) => Vec::new(),
             };
-            lengths.push(len);
+            image.apply(change);
+            for sector in changed {
+                let values = versions.sectors.entry(sector).or_insert_with(|| vec![self.medium.sector(sector)]);
+                values.push(image.sector(sector));
+            }
+            if versions.lengths.last() != Some(&image.len) {
+                versions.lengths.push(image.len);
+            }
         }
-        let grown = lengths.windows(2).filter(|pair| pair[0] != pair[1]).count() as u64;
-        let lengths_kept = kept_of(grown);
-        for total in touches.values_mut() {
-            let kept = kept_of(*total);
-            counters.sectors_kept += kept;
-            counters.sectors_lost += *total - kept;
-            *total = kept;
-        }
-        self.keep(&changes, &lengths, lengths_kept, touches);
+        versions
     }
 
-    /// Applies the first `lengths_kept` length changes, and the first `kept` writes to each sector.
-    fn keep(&mut self, changes: &[FileChange], lengths: &[u64], mut lengths_kept: u64, mut kept: BTreeMap<u64, u64>) {
-        let mut len = self.medium.len;
-        let mut lost_truncation = u64::MAX;
-        for (change, pair) in changes.iter().zip(lengths.windows(2)) {
-            if pair[0] != pair[1] && lengths_kept > 0 {
-                lengths_kept -= 1;
-                len = pair[1];
-                if matches!(change, FileChange::SetLen(_)) {
-                    self.medium.set_len(len);
-                }
-            } else if pair[1] < pair[0] {
-                lost_truncation = lost_truncation.min(pair[1]);
-            }
-            let FileChange::Write { offset, data } = change else { continue };
-            for (sector, start, piece) in pieces(*offset, data.len() as u64, SECTOR) {
-                let Some(left) = kept.get_mut(&sector).filter(|left| **left > 0) else { continue };
-                *left -= 1;
-                if start + piece <= lost_truncation {
-                    let from = (start - offset) as usize;
-                    self.medium.write(start, &data.slice(from..from + piece as usize));
-                }
+    /// The medium after a power loss that leaves this length and these sectors.
+    pub fn outcome(&self, len: u64, sectors: &[(u64, &Bytes)]) -> FileImage {
+        let mut image = self.medium.clone();
+        for (number, bytes) in sectors {
+            image.write(number * SECTOR, bytes);
+        }
+        image.set_len(len);
+        image
+    }
+
+    /// Draws which of the unsynced changes reach the medium; the rest is lost.
+    pub(crate) fn persist_partially(&mut self, rng: &mut SplitMix, counters: &mut DiskCounters) {
+        if self.unsynced.is_empty() {
+            return;
+        }
+        let versions = self.versions();
+        // Independent choices would hardly ever lose or keep everything.
+        let mode = rng.below(4);
+        let mut kept_of = |changes: usize| match mode {
+            0 => 0,
+            1 => changes,
+            _ => rng.below(changes as u64 + 1) as usize,
+        };
+        let len = versions.lengths[kept_of(versions.lengths.len() - 1)];
+        let mut sectors = Vec::new();
+        for (number, values) in &versions.sectors {
+            let changes = values.len() - 1;
+            let kept = kept_of(changes);
+            counters.sectors_kept += kept as u64;
+            counters.sectors_lost += (changes - kept) as u64;
+            if kept > 0 {
+                sectors.push((*number, &values[kept]));
             }
         }
-        self.medium.set_len(len);
+        self.medium = self.outcome(len, &sectors);
+        self.unsynced.clear();
+        self.unsynced_bytes = 0;
     }
 }
 
@@ -463,11 +344,10 @@ mod tests {
         assert!(counters.sectors_lost > 0 && counters.sectors_kept > 0);
     }
 
-    /// If a truncation is lost, later writes past it are lost, too.
     #[test]
-    fn lost_truncation_leaves_old_file() {
+    fn truncation_and_later_writes_are_lost_independently() {
         let mut seen = std::collections::BTreeSet::new();
-        for seed in 0..200 {
+        for seed in 0..1_000 {
             let mut content = FileContent::default();
             content.take_effect(FileChange::Write { offset: 0, data: vec![1; 1024].into() });
             content.sync();
@@ -476,6 +356,13 @@ mod tests {
             content.persist_partially(&mut SplitMix::new(seed), &mut DiskCounters::default());
             seen.insert(all(&content.medium));
         }
-        assert_eq!(seen, [vec![1; 1024], vec![], vec![0; 512], vec![2; 512]].into());
+        let mut expected = std::collections::BTreeSet::from([vec![]]);
+        for first in [1, 0, 2] {
+            expected.insert(vec![first; 512]);
+            for second in [1, 0] {
+                expected.insert([[first; 512], [second; 512]].concat());
+            }
+        }
+        assert_eq!(seen, expected);
     }
 }
