@@ -32,7 +32,7 @@ const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(10);
 
 pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violation> {
     let changes = run.calls.iter().filter_map(|call| match &call.request {
-        Request::Settings(request) if call.request.is_write() => Some(Change { run, call, request }),
+        Request::Settings(request) if call.request.is_write() => Some(Change::new(run, call, request)),
         _ => None,
     });
     let changes: Vec<_> = changes.collect();
@@ -81,9 +81,19 @@ struct Change<'a> {
     run: &'a Run<'a>,
     call: &'a Call,
     request: &'a SettingsRequest,
+    /// What the call would write after reading at a step of its window, for the steps at which that changes. A window
+    /// can have thousands of steps.
+    writes: Vec<(usize, Settings)>,
 }
 
-impl Change<'_> {
+impl<'a> Change<'a> {
+    fn new(run: &'a Run<'a>, call: &'a Call, request: &'a SettingsRequest) -> Self {
+        let written = |step: usize| (step, run.timeline.steps[step].state.settings.changed(request));
+        let mut writes: Vec<_> = run.timeline.window(call).map(written).collect();
+        writes.dedup_by_key(|(_, settings)| (settings.limits, settings.retention));
+        Self { run, call, request, writes }
+    }
+
     fn is_justified(&self) -> bool {
         let steps = &self.run.timeline.steps;
         let window = self.run.timeline.window(self.call);
@@ -131,13 +141,14 @@ impl Change<'_> {
         let steps = &self.run.timeline.steps;
         let window = self.run.timeline.window(self.call);
         let now = steps[step].state.settings;
-        let is_result = |read: &Step| match (self.request, read.state.settings.changed(self.request)) {
-            (SettingsRequest::SetLimits { .. }, changed) => changed.limits == now.limits,
-            (_, changed) => changed.retention == now.retention,
+        let is_result = |written: &Settings| match self.request {
+            SettingsRequest::SetLimits { .. } => written.limits == now.limits,
+            _ => written.retention == now.retention,
         };
         // The settings of the step itself would make any change of the other fields a result of this call.
         let last_read = (step - usize::from(step > *window.start())).min(*window.end());
-        steps[*window.start()..=last_read].iter().any(is_result) && self.results(step).iter().any(Result::is_ok)
+        let mut possible = self.writes.iter().take_while(|(read, _)| *read <= last_read);
+        possible.any(|(_, written)| is_result(written)) && self.results(step).iter().any(Result::is_ok)
     }
 
     /// The model's results in the state after a step, for each possible caller.

@@ -9,6 +9,9 @@ use crate::api::{ByteString, KeyRange};
 /// How far the revision jumps after a restore.
 pub const RESTORE_JUMP: i64 = 1_000_000_000;
 
+/// About the square root of the longest history.
+const CHUNK_REVISIONS: usize = 64;
+
 pub type Keys = BTreeMap<ByteString, KeyValue>;
 
 /// Compaction only moves `compacted`: the rules need all revisions.
@@ -29,7 +32,14 @@ pub struct Mvcc {
     keys: Rc<Keys>,
     /// The changes of the write in progress.
     pending: Vec<Event>,
-    history: Rc<Vec<Rc<Revision>>>,
+    history: RevisionLog,
+}
+
+/// The revisions in order. Each step of a run has its own copy, so a push copies only the list of chunks and the last
+/// chunk. No chunk is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct RevisionLog {
+    chunks: Rc<Vec<Rc<Vec<Rc<Revision>>>>>,
 }
 
 /// A revision that changed keys.
@@ -52,8 +62,7 @@ impl Mvcc {
         if revision >= self.revision {
             return &self.keys;
         }
-        let count = self.history.partition_point(|it| it.number <= revision);
-        self.history[..count].last().map_or(EMPTY, |it| &it.keys)
+        self.history.at_or_before(revision).map_or(EMPTY, |it| &it.keys)
     }
 
     /// The current keys in a range.
@@ -63,7 +72,7 @@ impl Mvcc {
 
     /// The revisions from `first` on, compacted or not.
     pub fn revisions_from(&self, first: i64) -> impl DoubleEndedIterator<Item = &Revision> {
-        self.history[self.history.partition_point(|it| it.number < first)..].iter().map(|it| &**it)
+        self.history.starting_at(first)
     }
 
     /// The last compaction as etcd reports it: -1 if there was none.
@@ -99,12 +108,56 @@ impl Mvcc {
         if !self.pending.is_empty() {
             let events = std::mem::take(&mut self.pending);
             let keys = self.keys.clone();
-            Rc::make_mut(&mut self.history).push(Rc::new(Revision { number: self.revision, events, keys }));
+            self.history.push(Revision { number: self.revision, events, keys });
         }
     }
 
     fn open_revision(&mut self) -> i64 {
         self.revision += i64::from(self.pending.is_empty());
         self.revision
+    }
+}
+
+impl RevisionLog {
+    fn push(&mut self, revision: Revision) {
+        let revision = Rc::new(revision);
+        let chunks = Rc::make_mut(&mut self.chunks);
+        match chunks.last_mut() {
+            Some(last) if last.len() < CHUNK_REVISIONS => Rc::make_mut(last).push(revision),
+            _ => chunks.push(Rc::new(vec![revision])),
+        }
+    }
+
+    fn at_or_before(&self, number: i64) -> Option<&Revision> {
+        let count = self.chunks.partition_point(|chunk| chunk[0].number <= number);
+        let chunk = self.chunks[..count].last()?;
+        let count = chunk.partition_point(|it| it.number <= number);
+        Some(&chunk[count - 1])
+    }
+
+    fn starting_at(&self, first: i64) -> impl DoubleEndedIterator<Item = &Revision> {
+        let skipped = self.chunks.partition_point(|chunk| chunk[chunk.len() - 1].number < first);
+        let chunks = self.chunks[skipped..].iter();
+        chunks.flat_map(move |chunk| &chunk[chunk.partition_point(|it| it.number < first)..]).map(|it| &**it)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn revisions_are_found_across_chunks_and_gaps() {
+        let numbers: Vec<i64> = (1..=3 * CHUNK_REVISIONS as i64).map(|count| 2 * count).collect();
+        let mut log = RevisionLog::default();
+        for &number in &numbers {
+            log.push(Revision { number, events: Vec::new(), keys: Rc::default() });
+        }
+        for wanted in 0..numbers[numbers.len() - 1] + 2 {
+            let before = numbers.iter().copied().rfind(|number| *number <= wanted);
+            assert_eq!(log.at_or_before(wanted).map(|it| it.number), before);
+            let later = numbers.iter().copied().filter(|number| *number >= wanted);
+            assert!(log.starting_at(wanted).map(|it| it.number).eq(later), "from {wanted}");
+        }
     }
 }
