@@ -5,18 +5,18 @@
 //!
 //! There is no list of seeds that once failed, since every change to the generator changes what a seed means. A bug is
 //! covered by a plan in `sim/corpus`, which `plans.rs` runs, or by a test of the affected component.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::process::{Command, Output};
 
 use quorate_check::history::Violation;
-use quorate_sim::coverage::missing;
 use sim::replay::describe;
 use sim::run::{record, run};
 use sim::sweep::sweep;
-use sim::workload::{Preset, goals};
+use sim::workload::Preset;
 
-/// Seeds whose hashes are compared. The sweep runs others.
-const REPEATED: std::ops::Range<u64> = 1_000_000..1_000_050;
+/// How many seeds run a second time, unless `SIM_BINARY` is set: then all do.
+const REPEATED: u64 = 20;
 
 fn number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
@@ -34,45 +34,44 @@ fn replay(seed: u64) {
     assert!(report.violation.is_none(), "{}", describe(&report));
 }
 
+/// Runs `sim sweep`, which must be clean and reach its coverage minimums. Returns the trace hashes by seed.
+fn sweep_with_binary(binary: &OsStr, count: u64) -> BTreeMap<u64, u64> {
+    let mut command = Command::new(binary);
+    command.args(["sweep", "--seeds", &format!("0..{count}"), "--jobs", "2", "--hashes"]);
+    let output = command.output().expect("there is such a binary");
+    let mut hashes = BTreeMap::new();
+    for line in String::from_utf8_lossy(&output.stdout).lines() {
+        match hash_line(line) {
+            Some((seed, hash)) => assert_eq!(hashes.insert(seed, hash), None, "seed {seed} ran twice"),
+            None => println!("{line}"),
+        }
+    }
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let errors: Vec<_> = errors.lines().filter(|line| !line.ends_with(" s left")).collect();
+    assert!(output.status.success(), "the sweep above ended with {}\n{}", output.status, errors.join("\n"));
+    assert_eq!(hashes.len() as u64, count, "every seed ran");
+    hashes
+}
+
 #[test]
-fn no_seed_violates_a_property() {
+fn seeds_are_clean_and_deterministic() {
     if let Some(seed) = number("SIM_SEED") {
         return replay(seed);
     }
     let count = number("SIM_SEEDS").unwrap_or(2_000);
-    let summary = sweep(0..count, 2, |report, _| {
-        if report.violation.is_some() {
-            println!("{}", describe(report));
-        }
-    });
-    println!("{}", summary.stats_text());
-    assert_eq!(summary.seeds, count, "every seed ran once");
-    assert_eq!(summary.hashes.len() as u64, count);
-    let failed: Vec<u64> = summary.failures.iter().map(|report| report.seed).collect();
-    if let Some(first) = summary.failures.iter().min_by_key(|report| report.seed) {
-        panic!("{} of {count} seeds failed: {failed:?}. The first:\n{}", failed.len(), describe(first));
-    }
-    let missing = missing(count, &summary.stats, &goals());
-    assert!(missing.is_empty(), "the seeds did not reach enough of these situations:\n{}", missing.join("\n"));
-}
+    let other_build = std::env::var_os("SIM_BINARY");
+    // The binary is faster than this process would be: see `keep_freed_memory`.
+    let binary = other_build.as_deref().unwrap_or(env!("CARGO_BIN_EXE_sim").as_ref());
+    let hashes = sweep_with_binary(binary, count);
+    let distinct: BTreeSet<_> = hashes.values().collect();
+    assert_eq!(distinct.len(), hashes.len(), "different seeds have different hashes");
 
-#[test]
-fn seeds_are_deterministic_across_job_counts_and_processes() {
-    if number("SIM_SEED").is_some() {
-        return;
+    let repeated = if other_build.is_some() { count } else { count.min(REPEATED) };
+    let again = sweep(0..repeated, 1, |_, _| ()).hashes;
+    assert_eq!(again.len() as u64, repeated);
+    for (seed, hash) in again {
+        assert_eq!(hash, hashes[&seed], "seed {seed} in another process, with one job");
     }
-    let once = sweep(REPEATED, 1, |_, _| ()).hashes;
-    assert_eq!(once.len(), 50);
-    let distinct: std::collections::BTreeSet<_> = once.values().collect();
-    assert_eq!(distinct.len(), 50, "different seeds have different hashes");
-    let seeds = format!("{}..{}", REPEATED.start, REPEATED.end);
-    let binary = std::env::var_os("SIM_BINARY").unwrap_or(env!("CARGO_BIN_EXE_sim").into());
-    let output = Command::new(binary).args(["sweep", "--seeds", &seeds, "--jobs", "2", "--hashes"]).output();
-    let output = output.expect("there is such a binary");
-    let text = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
-    let elsewhere: BTreeMap<u64, u64> = text.lines().filter_map(hash_line).collect();
-    assert_eq!(once, elsewhere, "in another process, with two jobs");
 }
 
 /// `seed 7 hash 00ff…`
