@@ -47,7 +47,7 @@ deb: $(if $(BINARY),,$(if $(USE_PGO),pgo-profile)) ## Build a Debian package in 
 	cd $(STAGE)/release && for shell in bash zsh fish; do ./quorate completions $$shell >completions.$$shell || exit; done
 	CARGO_TARGET_DIR=$(STAGE) cargo deb --locked --package quorate-server --no-build --no-strip --output $(PACKAGES)/ $(DEB_FLAGS)
 
-test: ## Every test, the simulator's seeds included
+test: ## The default tests, the simulator's seeds included
 	cargo test --workspace --locked
 test-unit: ## The fast tests: units and routers, no processes and no simulator
 	cargo test --locked --package quorate-core --package quorate --package quorate-store --package quorate-server

@@ -14,8 +14,6 @@ step_prepare() {
         mkfs.ext4 e2fsprogs mkfs.xfs xfsprogs mkfs.btrfs btrfs-progs
         # make builds the container image.
         make make
-        # The page at /ui and the simulator's timeline are tested in a browser.
-        chromium chromium chromedriver chromium-driver
     )
     need "${tools[@]}"
     # The Kubernetes manifests are checked against the schemas of Kubernetes.
@@ -128,7 +126,7 @@ step_fuzz_build() {
 
 fuzz_target() { # <target>
     # New inputs go to the first folder. The committed corpus is read-only.
-    local found="$CARGO_TARGET_DIR/fuzz/found/$1" seconds="${FUZZ_SECONDS:-10}" output status=0
+    local found="$CARGO_TARGET_DIR/fuzz/found/$1" seconds="${FUZZ_SECONDS:-3}" output status=0
     mkdir -p "$found" "fuzz/artifacts/$1"
     output="$(timeout $((seconds + 120)) "$fuzzers/$1" "$found" "fuzz/corpus/$1" -artifact_prefix="fuzz/artifacts/$1/" \
         -max_total_time="$seconds" -max_len=4096 -malloc_limit_mb=256 -verbosity=0 -print_final_stats=1 2>&1)" || status=1
@@ -146,6 +144,10 @@ step_fuzz() {
 }
 
 # ---- Slow groups
+
+step_long_fuzz() {
+    FUZZ_SECONDS="${FUZZ_SECONDS:-60}" step_fuzz
+}
 
 step_semver() {
     compare_api "$latest_release"
@@ -294,9 +296,16 @@ step_neighbours() {
 }
 
 # Tests that are ignored because they take minutes. They run one at a time, because each can saturate two cores or the
-# disk, and some have deadlines.
+# disk, and some have deadlines. Then the model of the bootstrap, with more cases.
 step_long() {
-    selected_tests --tests -- --ignored --skip upgrade::from_ --skip containers:: --test-threads 1
+    selected_tests --tests -- --ignored --skip upgrade::from_ --skip containers:: --skip in_chromium --test-threads 1
+    PROPTEST_CASES=3000 selected_tests --lib bootstrap::model::
+}
+
+# The page at /ui and the simulator's timeline.
+step_browser() {
+    need chromium chromium chromedriver chromium-driver
+    selected_tests --test e2e --test sim -- --ignored in_chromium
 }
 
 # The test builds the image with `make image`.
@@ -312,7 +321,7 @@ step_sweep() {
     cargo build --profile dist --locked --package sim
     timeout --foreground "$limit" "$CARGO_TARGET_DIR/dist/sim" sweep --seeds "2000..$((2000 + seeds))" --jobs "$(nproc)"
     # A seed must give the same run in both builds, or reports could not be reproduced.
-    SIM_BINARY="$CARGO_TARGET_DIR/dist/sim" selected_tests --test sim seeds::seeds_are_deterministic
+    SIM_SEEDS=200 SIM_BINARY="$CARGO_TARGET_DIR/dist/sim" selected_tests --test sim seeds_are_clean_and_deterministic
 }
 
 # Each plan of sim/corpus must fail with its bugs, and all other planted bugs must compile. They are built in a

@@ -247,8 +247,6 @@ fn some_running(world: &mut World, running: u8) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 3000, ..ProptestConfig::default() })]
-
     /// There is at most one cluster, unless its initial members have lost too many disks. Without disk loss, all nodes
     /// eventually enter it.
     #[test]

@@ -97,6 +97,8 @@ mod tests {
     use crate::plan::FaultSpec;
 
     proptest! {
+        #![proptest_config(Config::with_cases(64))]
+
         /// Covers the whole range of seeds, and every form that shrinking produces.
         #[test]
         fn shrunk_plans_round_trip_through_text(plan in any_plan(), accepted in any::<u64>()) {

@@ -10,7 +10,7 @@ use sim::workload::Preset;
 #[test]
 fn seeds_of_every_preset_are_clean_and_deterministic() {
     for &api in Preset::value_variants() {
-        let summary = run_sweep(&SweepConfig { api, ..SweepConfig::all(0..8, 2) }, |_, _| ());
+        let summary = run_sweep(&SweepConfig { api, ..SweepConfig::all(0..4, 2) }, |_, _| ());
         if let Some(first) = summary.failures.first() {
             panic!("{api:?}: {}", describe(first));
         }

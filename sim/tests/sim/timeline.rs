@@ -148,6 +148,7 @@ fn write_page(scratch: &TempDir, name: &str, page: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs Chromium: .ci/run browser installs it"]
 fn the_page_works_in_chromium() {
     let Some(browser) = Browser::start() else { return };
     let scratch = TempDir::new().expect("a folder for the pages");

@@ -1,7 +1,7 @@
 //! A member that was down for a long time catches up from a snapshot, while the others continue to write.
 //!
-//! `cargo test -p e2e-tests --release catch_up -- --ignored --nocapture` uses 1 GiB of data, and prints the nodes'
-//! memory usage. `E2E_DATA_MIB` sets another size.
+//! `cargo test -p e2e-tests --release a_gibibyte -- --ignored --nocapture` uses 1 GiB of data, and prints the
+//! nodes' memory usage. `E2E_DATA_MIB` sets another size.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -105,6 +105,7 @@ fn miss_and_catch_up(test: &str, flags: &[&str], load: &Load) -> u64 {
 }
 
 #[test]
+#[ignore = "writes 100,000 keys"]
 fn lagging_member_catches_up_from_a_snapshot_under_load() {
     // The snapshot after 50,000 entries must be durable, and the log truncated, before the member returns.
     miss_and_catch_up("catch-up", &[], &Load { writes: 100_000, keys: 20_000, value_bytes: 100 });

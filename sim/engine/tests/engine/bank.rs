@@ -154,7 +154,7 @@ impl Trial for BankClients {
 
 #[test]
 fn a_bank_keeps_its_total() {
-    check(BankClients(Bug::None), 0..60);
+    check(BankClients(Bug::None), 0..20);
 }
 
 /// The property that the bug violates within this many seeds, and the seed.

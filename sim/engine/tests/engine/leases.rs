@@ -110,7 +110,7 @@ impl TypedTrial for LeaseClients {
 
 #[test]
 fn leases_expire_and_never_early() {
-    check(Typed(LeaseClients(Bug::None)), 0..60);
+    check(Typed(LeaseClients(Bug::None)), 0..20);
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! Clients write, read and delete while nodes are killed and restarted. The simulator's two checkers then verify the
-//! client history. Here, one test kills and pauses three nodes, and one kills a single node 200 times. The modules add
-//! membership changes, network partitions and the dialects.
+//! client history. Here, one test kills and pauses three nodes, and one kills a single node many times. The modules add
+//! membership changes, network partitions and the dialects. The ignored tests are longer runs.
 //!
-//! `E2E_CHAOS_SECS` sets the duration (default: 60). `E2E_CHAOS_SEED` replays a run's random choices, but not its
-//! timing.
+//! `E2E_CHAOS_SECS` sets the duration of the test of three nodes. `E2E_CHAOS_SEED` replays a run's random
+//! choices, but not its timing.
 
 mod backup;
 mod dialect_client;
@@ -29,8 +29,6 @@ use quorate_check::revision_order::{self, Evidence};
 const CLIENTS: usize = 6;
 const KEYS: usize = 12;
 const WRITES_MIN: usize = 300;
-/// How many times the single node is killed.
-const RESTARTS: usize = 200;
 /// The timeout is shorter than the node's, so that some responses arrive too late.
 const SMALL_VALUES: Workload = Workload { timeouts_ms: &[3000], has_large_values: false };
 /// The step limit of the linearizability search, per key.
@@ -303,9 +301,19 @@ fn read_everything<'a>(record: &SharedHistory, nodes: impl IntoIterator<Item = &
 
 #[test]
 fn history_is_linearizable_under_faults() {
-    let secs = env_number("E2E_CHAOS_SECS", || 60);
+    run_three_nodes("chaos", 20);
+}
+
+#[test]
+#[ignore = "takes 2 minutes"]
+fn long_history_is_linearizable_under_faults() {
+    run_three_nodes("chaos-long", 120);
+}
+
+fn run_three_nodes(test: &str, default_secs: u64) {
+    let secs = env_number("E2E_CHAOS_SECS", || default_secs);
     let mut random = seeded();
-    let mut cluster = Cluster::started("chaos", 3);
+    let mut cluster = Cluster::started(test, 3);
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.api_port).collect();
     let record = SharedHistory::new();
 
@@ -329,11 +337,21 @@ fn history_is_linearizable_under_faults() {
     check_history(&history, cluster.directory());
 }
 
-/// The node is killed at any moment: during a flush, a snapshot, or its own recovery.
 #[test]
+fn single_node_history_is_linearizable_across_40_kills() {
+    run_single_node("restarts", 40);
+}
+
+#[test]
+#[ignore = "takes minutes"]
 fn single_node_history_is_linearizable_across_200_kills() {
+    run_single_node("restarts-long", 200);
+}
+
+/// The node is killed at any moment: during a flush, a snapshot, or its own recovery.
+fn run_single_node(test: &str, kills: usize) {
     let mut random = seeded();
-    let mut cluster = Cluster::new("restarts", 1);
+    let mut cluster = Cluster::new(test, 1);
     let timing = ["--heartbeat-ms", "10", "--election-timeout-min-ms", "30", "--election-timeout-max-ms", "60"];
     cluster.flags = timing.map(str::to_owned).to_vec();
     cluster.start(0);
@@ -342,7 +360,7 @@ fn single_node_history_is_linearizable_across_200_kills() {
     let record = SharedHistory::new();
     let mut done = FaultCounts::default();
     under_load(&record, &ports, SMALL_VALUES, &mut random, |random| {
-        for _ in 0..RESTARTS {
+        for _ in 0..kills {
             let node = &mut cluster.nodes[0];
             // One time in five, the node is killed before it is ready.
             if random.below(5) > 0 {

@@ -16,6 +16,7 @@ use api_client::ApiClient;
 use page::{NARROW, UiPage, WIDE, is_blessing};
 
 #[test]
+#[ignore = "needs Chromium: .ci/run browser installs it"]
 fn the_page_works_in_chromium() {
     let Some(browser) = Browser::start() else { return };
     let page = UiPage(browser);
