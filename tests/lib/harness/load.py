@@ -15,7 +15,8 @@ from typing import NamedTuple
 from . import protobuf
 from .nodes import Process
 
-LEASES = 100_000
+# The load `leases` has a fixed rate, a third of this number per second, which a slow machine may not sustain.
+LEASES = int(os.environ.get("LEASES", 100_000))
 # The prefix of a gRPC message of length 0.
 EMPTY_MESSAGE = bytes(5)
 
