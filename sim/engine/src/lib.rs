@@ -116,7 +116,7 @@
 //! |---|---|
 //! | scheduling, time | madsim's executor and clock, one fresh OS thread for each run |
 //! | the machines' clocks | integer arithmetic on that clock, with the plan's offset, drift and steps |
-//! | wake-up order | FIFO channels; [`quorate::inside::watch`] replaces tokio's watch, which uses a global counter |
+//! | wake-up order | tokio's channels and mutex are FIFO; its watch is not, so [`quorate::inside::watch`] replaces it |
 //! | randomness of the code under test | [`platform::SimRng`] over madsim's seeded generator |
 //! | randomness of disks and links | one [`SplitMix`] stream per disk and per link, from the seed and a label |
 //! | iteration order | `BTreeMap` only |

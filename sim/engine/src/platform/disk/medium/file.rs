@@ -47,6 +47,13 @@ impl FileContent {
     /// Makes a change that takes effect at once, and is not written back before a sync.
     pub fn change(&mut self, change: FileChange) {
         self.cache.apply(&change);
+        self.push_unsynced(change);
+    }
+
+    fn push_unsynced(&mut self, change: FileChange) {
+        if let FileChange::Write { data, .. } = &change {
+            self.unsynced_bytes += data.len();
+        }
         self.unsynced.push(change);
     }
 
@@ -64,10 +71,7 @@ impl FileContent {
 
     /// Records that the change has reached the operating system.
     pub(crate) fn take_effect(&mut self, change: FileChange) {
-        if let FileChange::Write { data, .. } = &change {
-            self.unsynced_bytes += data.len();
-        }
-        self.unsynced.push(change);
+        self.push_unsynced(change);
         if self.unsynced_bytes > WRITE_BACK_BYTES {
             self.sync();
         }
