@@ -104,7 +104,7 @@ build_libfuzzer() {
 }
 
 # Builds the targets with the instrumentation of `cargo fuzz build`, without compiling that tool first. Sets $fuzzers to
-# their folder.
+# their folder. Optimising would take longer than the smoke test runs.
 step_fuzz_build() {
     local host flags=(
         --cfg fuzzing -Cpasses=sancov-module -Cllvm-args=-simplifycfg-branch-fold-threshold=0
@@ -120,7 +120,7 @@ step_fuzz_build() {
     # With RUSTC_BOOTSTRAP the stable compiler accepts -Z. With --target the flags do not apply to build scripts. A
     # separate directory avoids waiting for the lock of another build.
     RUSTC_BOOTSTRAP=1 RUSTFLAGS="${flags[*]}" cargo build --manifest-path fuzz/Cargo.toml --locked --bins --release \
-        --config=profile.release.{debug=false,codegen-units=1,opt-level=\"s\"} \
+        --config=profile.release.{debug=false,codegen-units=1,opt-level="${fuzz_opt_level:-0}"} \
         --target "$host" --target-dir "$CARGO_TARGET_DIR/fuzz"
 }
 
@@ -146,7 +146,7 @@ step_fuzz() {
 # ---- Slow groups
 
 step_long_fuzz() {
-    FUZZ_SECONDS="${FUZZ_SECONDS:-60}" step_fuzz
+    fuzz_opt_level='"s"' FUZZ_SECONDS="${FUZZ_SECONDS:-60}" step_fuzz
 }
 
 step_semver() {
