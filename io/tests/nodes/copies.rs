@@ -1,7 +1,9 @@
 //! Data directories that were copied or rolled back.
 
-use std::path::Path;
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft_rt::AsyncRuntime;
@@ -11,15 +13,44 @@ use tempfile::TempDir;
 
 use crate::common::{Pairs, TestNode, addrs, config, run, start, until, with};
 
+/// Copies a data directory as a volume snapshot does: in the state of one moment, also while its node runs.
 fn copy(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
-        if entry.file_type().unwrap().is_dir() {
-            copy(&entry.path(), &to.join(entry.file_name()))
-        } else {
-            std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
+    // The node's tasks share this thread, so its disk threads soon have no more work.
+    for _ in 0..100 {
+        let Ok(before) = modification_times(from) else { continue };
+        let copied = copy_files(from, to);
+        if modification_times(from).is_ok_and(|after| after == before) {
+            return copied.unwrap();
+        }
+        std::fs::remove_dir_all(to).unwrap();
+    }
+    panic!("{} does not stop changing", from.display());
+}
+
+fn modification_times(dir: &Path) -> io::Result<BTreeMap<PathBuf, SystemTime>> {
+    let mut times = BTreeMap::new();
+    for entry in std::fs::read_dir(dir)? {
+        let entry = entry?;
+        let metadata = entry.metadata()?;
+        times.insert(entry.path(), metadata.modified()?);
+        if metadata.is_dir() {
+            times.extend(modification_times(&entry.path())?);
         }
     }
+    Ok(times)
+}
+
+fn copy_files(from: &Path, to: &Path) -> io::Result<()> {
+    std::fs::create_dir_all(to)?;
+    for entry in std::fs::read_dir(from)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            copy_files(&entry.path(), &to.join(entry.file_name()))?;
+        } else {
+            std::fs::copy(entry.path(), to.join(entry.file_name()))?;
+        }
+    }
+    Ok(())
 }
 
 async fn write(node: &TestNode, key: &str) {

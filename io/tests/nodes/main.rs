@@ -1,4 +1,4 @@
-//! Nodes on real disks and sockets, in this process: one binary, since each compiles the generic node again.
+//! Nodes on real disks and sockets, in this process.
 #![allow(
     clippy::disallowed_macros,
     clippy::disallowed_methods,
