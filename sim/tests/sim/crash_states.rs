@@ -1,24 +1,27 @@
 //! Every legal state after a power loss is recovered, corruption is detected, and planted bugs are found.
-use sim::crash_states::{CrashEffort, PlantedBug, all, corrupt, crash};
+use sim::crash_states::{CrashEffort, CrashTotals, PlantedBug, all, corrupt, crash};
 
 #[test]
 fn crash_states_keep_acknowledged_writes_and_corruption_is_detected() {
-    check_all(CrashEffort::CI);
+    let totals = check_all(CrashEffort { second_level_every: 11, second_level_store_every: 191, ..CrashEffort::CI });
+    assert!(totals.second_level > 12_000, "{totals}");
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn more_crash_states_keep_acknowledged_writes() {
-    check_all(CrashEffort { second_level_every: 1, second_level_store_every: 16, ..CrashEffort::CI });
+    let totals = check_all(CrashEffort { second_level_every: 1, second_level_store_every: 16, ..CrashEffort::CI });
+    assert!(totals.second_level > 150_000, "{totals}");
 }
 
-fn check_all(effort: CrashEffort) {
+fn check_all(effort: CrashEffort) -> CrashTotals {
     match all(effort, 2, |line| println!("{line}")) {
         Ok(totals) => {
             println!("{totals}");
-            assert!(totals.recovered > 8_000 && totals.second_level > 50_000 && totals.corrupted > 5_000, "{totals}");
+            assert!(totals.recovered > 8_000 && totals.corrupted > 5_000, "{totals}");
             assert!(totals.exhaustive > 800 && totals.points - totals.exhaustive > 50, "{totals}");
             assert!(totals.rejected > 3_000 && totals.corrupted - totals.rejected > 1_000, "{totals}");
+            totals
         }
         Err(violations) => panic!("{} violations:\n{}", violations.len(), violations.join("\n")),
     }

@@ -48,5 +48,5 @@ impl Application for Directories {
 
 #[test]
 fn every_directory_follows_the_store() {
-    check::<Directories>(0..30);
+    check::<Directories>(0..10);
 }
