@@ -16,14 +16,28 @@ workload_source() {
     done
 }
 
-# Prints the CPU seconds of one unit: the median of three compilations.
-unit_seconds() {
-    local TIMEFORMAT='%U %S'
-    workload_source >"$scratch/workload.rs"
-    for _ in 1 2 3; do
-        time rustc --edition 2024 --crate-type lib -C opt-level=3 -C codegen-units=1 --out-dir "$scratch" \
-            "$scratch/workload.rs" &>/dev/null || exit
-    done 2>&1 | awk '{ print $1 + $2 }' | sort -n | sed -n 2p
+# Appends the CPU seconds of one compilation of the workload to the file of samples.
+sample_unit() {
+    local -x LC_ALL=C
+    local TIMEFORMAT='%U %S' seconds
+    seconds="$({ time workload_source | rustc - --edition 2024 --crate-type lib --crate-name workload -C opt-level=3 \
+        -C codegen-units=1 --out-dir "$scratch" &>/dev/null; } 2>&1)" || return
+    echo "$seconds" >>"$scratch/samples"
+}
+
+# On a shared host, the same work takes up to half as long again from one minute to the next, and longer while all cores
+# are busy. So the unit is sampled throughout the default steps, and not only after them.
+start_sampling() {
+    # In its own process group, which `stop_sampling` can kill. Nothing waits for it, so its CPU time is not counted.
+    set -m
+    (while sleep 90 && kill -0 "$$"; do sample_unit; done &>/dev/null &) &
+    sampler=$!
+    set +m
+}
+
+stop_sampling() {
+    [ -z "${sampler:-}" ] || kill -- "-$sampler" 2>/dev/null || true
+    sampler=""
 }
 
 # Call it in the main shell: `times` counts that shell, and the descendants whose parents have waited for them.
@@ -31,7 +45,8 @@ report_cpu() {
     local -x LC_ALL=C
     local unit
     times >"$scratch/times"
-    unit="$(unit_seconds)" || return
+    sample_unit || return
+    unit="$(awk '{ seconds += $1 + $2 } END { print seconds / NR }' "$scratch/samples")"
     awk -F '[ms] ?' -v unit="$unit" -v budget="$budget_units" '
         { seconds += 60 * ($1 + $3) + $2 + $4 }
         END {

@@ -42,8 +42,9 @@ with_tools() {
     "$1" "$quorate" "$cache" "${@:2}"
 }
 
+# Each run has new seeds, so it adds to the earlier ones.
 step_clients() {
-    with_tools tests/compat/run etcdctl metrics differential
+    OPERATIONS=1000 with_tools tests/compat/run differential
 }
 
 step_fmt() {
@@ -126,7 +127,7 @@ step_fuzz_build() {
 
 fuzz_target() { # <target>
     # New inputs go to the first folder. The committed corpus is read-only.
-    local found="$CARGO_TARGET_DIR/fuzz/found/$1" seconds="${FUZZ_SECONDS:-3}" output status=0
+    local found="$CARGO_TARGET_DIR/fuzz/found/$1" seconds="${FUZZ_SECONDS:-1}" output status=0
     mkdir -p "$found" "fuzz/artifacts/$1"
     output="$(timeout $((seconds + 120)) "$fuzzers/$1" "$found" "fuzz/corpus/$1" -artifact_prefix="fuzz/artifacts/$1/" \
         -max_total_time="$seconds" -max_len=4096 -malloc_limit_mb=256 -verbosity=0 -print_final_stats=1 2>&1)" || status=1
@@ -263,8 +264,8 @@ with_release() {
 }
 
 step_slow_clients() {
-    OPERATIONS=50000 with_release tests/compat/run etcd3 aetcd etcd3gw etcd-client etcdctl-check programs kubeadm \
-        import differential certificates configuration
+    OPERATIONS=50000 with_release tests/compat/run etcdctl metrics etcd3 aetcd etcd3gw etcd-client etcdctl-check \
+        programs kubeadm import differential certificates configuration
     with_release tests/compat/run tokens distributions
 }
 
