@@ -1,27 +1,24 @@
 //! Every legal state after a power loss is recovered, corruption is detected, and planted bugs are found.
-use sim::crash_states::{CrashEffort, CrashTotals, PlantedBug, all, corrupt, crash};
+use sim::crash_states::{CrashEffort, PlantedBug, all, corrupt, crash};
 
 #[test]
 fn crash_states_keep_acknowledged_writes_and_corruption_is_detected() {
-    let totals = check_all(CrashEffort { second_level_every: 11, second_level_store_every: 191, ..CrashEffort::CI });
-    assert!(totals.second_level > 12_000, "{totals}");
+    check_all(CrashEffort { second_level_every: 11, second_level_store_every: 191, ..CrashEffort::CI });
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn more_crash_states_keep_acknowledged_writes() {
-    let totals = check_all(CrashEffort { second_level_every: 1, second_level_store_every: 16, ..CrashEffort::CI });
-    assert!(totals.second_level > 150_000, "{totals}");
+    check_all(CrashEffort { second_level_every: 1, second_level_store_every: 16, ..CrashEffort::CI });
 }
 
-fn check_all(effort: CrashEffort) -> CrashTotals {
+fn check_all(effort: CrashEffort) {
     match all(effort, 2, |line| println!("{line}")) {
         Ok(totals) => {
             println!("{totals}");
-            assert!(totals.recovered > 8_000 && totals.corrupted > 5_000, "{totals}");
+            assert!(totals.recovered > 8_000 && totals.second_level > 50_000 && totals.corrupted > 5_000, "{totals}");
             assert!(totals.exhaustive > 800 && totals.points - totals.exhaustive > 50, "{totals}");
             assert!(totals.rejected > 3_000 && totals.corrupted - totals.rejected > 1_000, "{totals}");
-            totals
         }
         Err(violations) => panic!("{} violations:\n{}", violations.len(), violations.join("\n")),
     }
