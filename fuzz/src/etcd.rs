@@ -24,7 +24,7 @@ type Keys = BTreeMap<Bytes, KeyValue>;
 /// stay readable.
 pub fn etcd_request(data: &[u8]) {
     let mut input = Input(data);
-    let mut store = Store::new();
+    let mut store = FuzzStore::new();
     while !input.is_empty() {
         let kind = input.u8();
         let len = usize::from(input.u16());
@@ -34,12 +34,12 @@ pub fn etcd_request(data: &[u8]) {
 }
 
 /// The machine's state, and its clock.
-pub struct Store {
+pub struct FuzzStore {
     state: BTreeMap<Bytes, Bytes>,
     context: Context,
 }
 
-impl Store {
+impl FuzzStore {
     /// An empty store with a history.
     pub fn new() -> Self {
         let mut state = BTreeMap::new();

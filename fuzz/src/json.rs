@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_kv::api::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest, TxnResponse};
 use quorate_kv::json::{self, Json, Objects, Value};
 
-use super::etcd::Store;
+use super::etcd::FuzzStore;
 
 /// Parses the input as each kind of request, and as a stream of transactions, which are applied. Nothing panics, parsed
 /// messages round-trip, and a stream yields the same objects however it is split.
@@ -21,7 +21,7 @@ pub fn etcd_json(data: &[u8]) {
     if str::from_utf8(data).is_ok_and(|text| text.parse().is_ok_and(|value: Value| value.is_object())) {
         assert_eq!(Vec::from_iter(objects.iter().map(|object| object.trim_ascii())), [data.trim_ascii()]);
     }
-    let mut store = Store::new();
+    let mut store = FuzzStore::new();
     for txn in objects.iter().filter_map(|object| read(object)) {
         store.txn(txn);
     }

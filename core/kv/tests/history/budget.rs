@@ -4,7 +4,7 @@ use quorate_core::Work;
 use quorate_kv::api::{Compare, CompareResult, CompareTarget, Operand, PutRequest, RangeRequest, Request, TxnRequest};
 use quorate_kv::{KvCommand, KvError, Settings, V4_WORK_BUDGET, range, read_txn, txn_work, usage};
 
-use crate::store::{Store, bytes, delete, get, key, put, puts, txn};
+use crate::store::{TestStore, bytes, delete, get, key, put, puts, txn};
 
 /// The rows of the padding that keeps a transaction from being small.
 const PADDING: u64 = 9;
@@ -26,8 +26,8 @@ fn comparing(compare: Vec<Compare>) -> TxnRequest {
 
 /// `k00` to `k09` at the revisions 2 to 11, and `h00` and `h01` at 12 and 13, which were then changed and deleted. A
 /// record has 38 bytes, a tombstone 25, and a history row 55.
-fn small_store() -> Store {
-    let mut store = Store::new(V4_WORK_BUDGET);
+fn small_store() -> TestStore {
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     for number in 0..10 {
         store.write([put(&format!("k{number:02}"), 10)]);
     }
@@ -103,7 +103,7 @@ fn a_transaction_fits_an_exact_budget_and_changes_nothing_with_less() {
 
 #[test]
 fn version_3_applies_what_exceeds_the_default_budget_of_version_4() {
-    let mut store = Store::new(V4_WORK_BUDGET - 1);
+    let mut store = TestStore::new(V4_WORK_BUDGET - 1);
     store.write(puts(0..1_000, 0));
     store.write([put("big", (1 << 20) - 28)]);
     store.write([put("big+", (1 << 20) - 28)]);
@@ -122,7 +122,7 @@ fn version_3_applies_what_exceeds_the_default_budget_of_version_4() {
 
 #[test]
 fn a_rejected_transaction_visits_no_more_rows_than_the_budget() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     store.write(puts(0..1_000, 0));
     store.write([delete(&key(500), "l")]);
     store.limit_work(Work { rows: 200, ..Work::UNLIMITED });
@@ -137,7 +137,7 @@ fn a_rejected_transaction_visits_no_more_rows_than_the_budget() {
 
 #[test]
 fn small_transactions_deletes_revocations_and_compactions_are_exempt() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     store.execute(KvCommand::LeaseGrant { id: 7, ttl_s: 60 }).expect("a lease");
     let leased = |number| PutRequest { key: format!("l{number}").into(), lease: 7, ..PutRequest::default() };
     store.write(puts(0..100, 10).chain((0..100).map(leased).map(Request::Put)));
@@ -165,7 +165,7 @@ fn small_transactions_deletes_revocations_and_compactions_are_exempt() {
 
 #[test]
 fn a_read_only_transaction_has_a_hundred_times_the_budget() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     store.write(puts(0..100, 0));
     store.limit_work(Work { rows: 1, ..Work::UNLIMITED });
     // Besides the keys: 32 rows for the scan, and the revision.

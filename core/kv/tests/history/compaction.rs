@@ -9,7 +9,7 @@ use quorate_kv::{
     KvCommand, Retention, Settings, V4_WORK_BUDGET, compacted, events, hash, range, uncounted_bytes, usage,
 };
 
-use crate::store::{Store, delete, get, key, put, puts};
+use crate::store::{TestStore, delete, get, key, put, puts};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -32,7 +32,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn run_step(store: &mut Store, step: &Step) {
+fn run_step(store: &mut TestStore, step: &Step) {
     match *step {
         Step::Put(first, keys, len) => store.write(puts(first..first + keys, len)),
         Step::Delete(first, keys) => store.write([delete(&key(first), &key(first + keys))]),
@@ -43,7 +43,7 @@ fn run_step(store: &mut Store, step: &Step) {
 }
 
 /// Everything that a client can read.
-fn readable(store: &Store) -> impl PartialEq + std::fmt::Debug + use<> {
+fn readable(store: &TestStore) -> impl PartialEq + std::fmt::Debug + use<> {
     let state = &store.state.rows;
     let oldest = compacted(&store.state.rows);
     let at = |revision| range(state, &RangeRequest { revision, ..get("k", "l") });
@@ -60,8 +60,8 @@ proptest! {
         steps in prop::collection::vec(step(), 1..50),
         upgrade in 0..30_usize,
     ) {
-        let mut old = Store::new(V4_WORK_BUDGET - 1);
-        let mut new = Store::new(V4_WORK_BUDGET - 1);
+        let mut old = TestStore::new(V4_WORK_BUDGET - 1);
+        let mut new = TestStore::new(V4_WORK_BUDGET - 1);
         for (at, step) in steps.iter().enumerate() {
             new.version += u32::from(at == upgrade);
             run_step(&mut old, step);
@@ -83,7 +83,7 @@ proptest! {
 
 #[test]
 fn a_second_compaction_and_the_upgrade_may_come_after_any_step() {
-    let mut start = Store::new(V4_WORK_BUDGET - 1);
+    let mut start = TestStore::new(V4_WORK_BUDGET - 1);
     start.write(puts(0..10, 1));
     start.write(puts(0..10, 2));
     start.write([delete(&key(0), &key(7))]);
@@ -112,7 +112,7 @@ fn a_second_compaction_and_the_upgrade_may_come_after_any_step() {
 
 #[test]
 fn a_step_visits_few_rows_however_large_a_revision_is() {
-    let mut start = Store::new(V4_WORK_BUDGET - 1);
+    let mut start = TestStore::new(V4_WORK_BUDGET - 1);
     start.write(puts(0..6_000, 0));
     start.write([delete("k", "l")]);
     start.write([put("other", 0)]);
@@ -120,7 +120,7 @@ fn a_step_visits_few_rows_however_large_a_revision_is() {
     for (revision, version) in
         [(3, V4_WORK_BUDGET), (4, V4_WORK_BUDGET), (3, V4_WORK_BUDGET - 1), (4, V4_WORK_BUDGET - 1)]
     {
-        let mut store = Store { version, ..start.clone() };
+        let mut store = TestStore { version, ..start.clone() };
         store.execute(KvCommand::Compact { revision }).expect("a compaction");
         let mut write_max = 0;
         let mut tick_max = 0;
@@ -148,7 +148,7 @@ fn a_step_visits_few_rows_however_large_a_revision_is() {
 fn compaction_keeps_pace_with_batched_writes_without_a_tick() {
     const LIMIT: usize = 50_000;
     for (version, keys) in [(V4_WORK_BUDGET, 8), (V4_WORK_BUDGET, 100), (V4_WORK_BUDGET - 1, 100)] {
-        let mut store = Store::new(version);
+        let mut store = TestStore::new(version);
         store.execute(KvCommand::SetRetention(Retention { seconds: 0, bytes: LIMIT as u64 })).expect("a retention");
         for _ in 0..5_000 / keys {
             store.now += Duration::from_millis(1);
@@ -162,7 +162,7 @@ fn compaction_keeps_pace_with_batched_writes_without_a_tick() {
 
 #[test]
 fn a_large_store_is_counted_outside_of_apply_with_the_same_result() {
-    let [mut old, mut new] = [V4_WORK_BUDGET - 1, V4_WORK_BUDGET].map(Store::without_settings);
+    let [mut old, mut new] = [V4_WORK_BUDGET - 1, V4_WORK_BUDGET].map(TestStore::without_settings);
     for store in [&mut old, &mut new] {
         for first in (0..12_000).step_by(100) {
             store.write(puts(first..first + 100, 10));
@@ -188,7 +188,7 @@ fn a_large_store_is_counted_outside_of_apply_with_the_same_result() {
 
 #[test]
 fn a_timed_step_removes_fewer_rows_the_more_clients_write() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     for _ in 0..2 {
         store.write(puts(0..3_000, 0));
     }

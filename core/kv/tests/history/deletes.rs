@@ -11,7 +11,7 @@ use quorate_kv::{
     first_event_revision, hash, last_change, pending_deletes, range, stored, usage, versions,
 };
 
-use crate::store::{Store, bytes, delete, get, key, put, puts, txn};
+use crate::store::{TestStore, bytes, delete, get, key, put, puts, txn};
 
 const KEYS: usize = 14;
 const LEASES: i64 = 2;
@@ -80,7 +80,7 @@ fn commands(step: &Step, revision: i64) -> Vec<KvCommand> {
 }
 
 /// Everything that clients can read except events, at every revision.
-fn readings(store: &Store) -> Vec<String> {
+fn readings(store: &TestStore) -> Vec<String> {
     let state = &store.state.rows;
     let mut all = Vec::new();
     let keys = || (0..KEYS).map(|number| bytes(&key(number)));
@@ -114,8 +114,8 @@ fn readings(store: &Store) -> Vec<String> {
     all
 }
 
-fn filled(version: u32) -> Store {
-    let mut store = Store::new(version);
+fn filled(version: u32) -> TestStore {
+    let mut store = TestStore::new(version);
     for id in 1..=LEASES {
         store.execute(KvCommand::LeaseGrant { id, ttl_s: 60 }).expect("a lease");
     }
@@ -143,7 +143,7 @@ proptest! {
                 Ok(())
             })?;
             let from = compacted(&swept.state.rows);
-            let read = |store: &Store| events(&store.state.rows, from, usize::MAX).expect("events");
+            let read = |store: &TestStore| events(&store.state.rows, from, usize::MAX).expect("events");
             let some = read(&swept);
             let all = read(&immediate);
             let is_complete = |event: &&Event| event.kv.iter().all(|kv| kv.mod_revision.unsigned_abs() <= some.upto);
@@ -160,8 +160,8 @@ proptest! {
 }
 
 /// A store with this many keys, and a budget that makes steps of 100 keys.
-fn large(keys: usize, lease: i64) -> Store {
-    let mut store = Store::new(V4_WORK_BUDGET);
+fn large(keys: usize, lease: i64) -> TestStore {
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     store.execute(KvCommand::LeaseGrant { id: 7, ttl_s: 10 }).expect("a lease");
     store.write((0..keys).map(|number| put_with(number, lease)));
     store.limit_work(Work { rows: 3_200, bytes: 1 << 20 });
@@ -169,13 +169,13 @@ fn large(keys: usize, lease: i64) -> Store {
     store
 }
 
-fn count(store: &Store) -> i64 {
+fn count(store: &TestStore) -> i64 {
     range(&store.state.rows, &RangeRequest { count_only: true, ..get("k", "l") }).expect("a count").count
 }
 
 #[test]
 fn work_per_command_and_sweep_step_is_independent_of_the_key_count() {
-    type End = fn(&mut Store);
+    type End = fn(&mut TestStore);
     let ends: [(i64, End); 3] = [
         (0, |store| store.write([delete("k", "l")])),
         (7, |store| drop(store.execute(KvCommand::LeaseRevoke { id: 7 }))),
@@ -248,7 +248,7 @@ fn single_puts_cannot_outrun_the_sweep() {
 
 #[test]
 fn leases_with_already_deleted_keys_expire_over_several_ticks() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     for id in 1..=40 {
         store.execute(KvCommand::LeaseGrant { id, ttl_s: 10 }).expect("a lease");
         store.write((0..100).map(|number| put_with(100 * id as usize + number, id)));

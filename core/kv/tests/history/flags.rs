@@ -16,13 +16,13 @@ const OLD: Limits = (2_000, 128, 3_600);
 const RAISED: Limits = (8_000, 512, 600);
 
 #[derive(Clone, Default)]
-struct Store(BTreeMap<Bytes, Bytes>);
+struct FlagsStore(BTreeMap<Bytes, Bytes>);
 
 fn flags(name: &str, (quota_bytes, txn_ops_max, seconds): Limits) -> MemberFlags {
     MemberFlags::new(name, Settings::new(quota_bytes, txn_ops_max), Retention { seconds, bytes: 0 })
 }
 
-impl Store {
+impl FlagsStore {
     /// A cluster that these members have started with the [`OLD`] flags.
     fn of(members: &[&str]) -> Self {
         let mut store = Self::default();
@@ -57,7 +57,7 @@ impl Store {
 
 #[test]
 fn first_changed_member_of_a_rolling_restart_changes_the_limits() {
-    let mut store = Store::of(&["a", "b", "c"]);
+    let mut store = FlagsStore::of(&["a", "b", "c"]);
     assert_eq!(store.start("a", RAISED), RAISED);
     assert_eq!(store.start("b", OLD), RAISED, "it has crashed before it got the new flags");
     assert_eq!(store.start("d", OLD), RAISED, "it was added with the old flags");
@@ -67,7 +67,7 @@ fn first_changed_member_of_a_rolling_restart_changes_the_limits() {
 
 #[test]
 fn only_a_changed_flag_replaces_what_the_api_has_set() {
-    let mut store = Store::of(&["a"]);
+    let mut store = FlagsStore::of(&["a"]);
     let set = (1_000, 64, 60);
     store.set(set);
     assert_eq!([store.start("a", OLD), store.start("b", OLD), store.start("c", RAISED)], [set; 3]);
@@ -78,7 +78,7 @@ fn only_a_changed_flag_replaces_what_the_api_has_set() {
 
 #[test]
 fn flags_leave_the_work_budget_and_the_size_of_the_history() {
-    let mut store = Store::of(&["a"]);
+    let mut store = FlagsStore::of(&["a"]);
     let work_max = Work { rows: 5, bytes: 6 };
     store.execute(KvCommand::SetLimits(Settings::new(OLD.0, OLD.1).with_work_max(work_max))).expect("settings");
     store.execute(KvCommand::SetRetention(Retention { seconds: OLD.2, bytes: 7 })).expect("a retention");
@@ -89,18 +89,18 @@ fn flags_leave_the_work_budget_and_the_size_of_the_history() {
 
 #[test]
 fn new_member_neither_lowers_a_limit_nor_ends_compaction() {
-    let store = Store::of(&["a"]);
+    let store = FlagsStore::of(&["a"]);
     assert_eq!(store.clone().start("b", RAISED), RAISED);
     assert_eq!(store.clone().start("b", (1_000, 64, 0)), OLD);
     assert_eq!(store.clone().start("b", (0, 64, 7_200)), (0, 128, 7_200));
 
-    let mut store = Store::of(&["a", "b"]);
+    let mut store = FlagsStore::of(&["a", "b"]);
     assert_eq!([store.start("a", (1_000, 64, 60)), store.start("c", OLD)], [(1_000, 64, 60); 2]);
 }
 
 #[test]
 fn first_flags_of_an_upgraded_cluster_are_only_recorded() {
-    let mut store = Store::of(&[]);
+    let mut store = FlagsStore::of(&[]);
     let command = KvCommand::RecordFlags(flags("a", RAISED)).encode();
     let mut without = store.0.clone();
     let context = Context::new(LogId::new(1, 1)).as_version(V5_ONE_PUT_ENCODING);
@@ -113,7 +113,7 @@ fn first_flags_of_an_upgraded_cluster_are_only_recorded() {
 
 #[test]
 fn restored_store_compares_with_the_flags_at_the_time_of_the_backup() {
-    let mut store = Store::of(&["a"]);
+    let mut store = FlagsStore::of(&["a"]);
     store.set((3_000, 128, 3_600));
     store.execute(KvCommand::Init { cluster: 2 }).expect("it was restored");
     assert_eq!(store.clone().start("a", OLD), (3_000, 128, 3_600));
@@ -122,7 +122,7 @@ fn restored_store_compares_with_the_flags_at_the_time_of_the_backup() {
 
 #[test]
 fn full_store_accepts_puts_after_its_quota_is_raised() {
-    let mut store = Store::of(&["a"]);
+    let mut store = FlagsStore::of(&["a"]);
     let put = PutRequest { key: "k".into(), value: vec![0; 2_000].into(), ..PutRequest::default() };
     let put = KvCommand::Put(put.into());
     assert_eq!([store.execute(put.clone()), store.execute(put.clone())], [Ok(()), Err(KvError::NoSpace)]);
@@ -132,7 +132,7 @@ fn full_store_accepts_puts_after_its_quota_is_raised() {
 
 #[test]
 fn oldest_records_are_dropped() {
-    let mut store = Store::of(&["first", "second"]);
+    let mut store = FlagsStore::of(&["first", "second"]);
     for number in 0..127 {
         store.start(&number.to_string(), OLD);
     }
@@ -141,7 +141,7 @@ fn oldest_records_are_dropped() {
 
 #[test]
 fn encodings_are_stable() {
-    let store = Store::of(&["a"]);
+    let store = FlagsStore::of(&["a"]);
     let record = b"\x0a\x01a\x10\xd0\x0f\x18\x80\x01\x20\x90\x1c";
     assert_eq!(KvCommand::RecordFlags(flags("a", OLD)).encode(), [&b"\xf2\x01\x0c"[..], record].concat());
     assert_eq!(store.0[&b"mflags"[..]], [&b"\x0a\x0c"[..], record].concat());

@@ -3,11 +3,11 @@
 use quorate_core::Work;
 use quorate_kv::{IdempotentCommand, KvCommand, KvError, KvResponse, Settings, V4_WORK_BUDGET};
 
-use crate::store::{Store, puts};
+use crate::store::{TestStore, puts};
 
 const SECOND: u64 = 1_000_000_000;
 
-fn row(store: &Store, key: &[u8]) -> Option<Vec<u8>> {
+fn row(store: &TestStore, key: &[u8]) -> Option<Vec<u8>> {
     store.state.rows.get(key).map(|value| value.to_vec())
 }
 
@@ -22,7 +22,7 @@ fn encoding_of_the_work_budget_and_its_error() {
     assert_eq!(KvCommand::decode(&set_limits.encode()), Ok(set_limits.clone()));
     assert_eq!(KvResponse { revision: 1, outcome: Err(KvError::TooMuchWork) }.encode()[..], [0x08, 1, 0x48, 18]);
 
-    let mut store = Store::new(V4_WORK_BUDGET - 1);
+    let mut store = TestStore::new(V4_WORK_BUDGET - 1);
     let before = store.state.rows.clone();
     store.apply(&quorate_kv::auth::Caller::Node, set_limits.encode()).expect("a node has all permissions");
     assert_eq!(store.state.rows, before, "version 3 does not know the field");
@@ -35,7 +35,7 @@ fn encoding_of_the_work_budget_and_its_error() {
 
 #[test]
 fn encoding_of_lease_rows() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     store.execute(KvCommand::LeaseGrant { id: 7, ttl_s: 60 }).expect("a lease");
     store.pass(1);
     store.execute(KvCommand::LeaseRenew { ids: vec![7] }).expect("a renewal");
@@ -48,7 +48,7 @@ fn encoding_of_lease_rows() {
 
 #[test]
 fn encoding_of_a_range_tombstone_split_by_a_put() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     store.write(puts(0..8, 0));
     store.limit_work(quorate_core::Work { rows: 64, bytes: 1 << 20 });
     store.write([crate::store::delete("k", "l")]);
@@ -62,7 +62,7 @@ fn encoding_of_a_range_tombstone_split_by_a_put() {
 
 #[test]
 fn encoding_of_the_compaction_cursor() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     for _ in 0..2 {
         store.write(puts(0..6, 10));
     }
@@ -82,7 +82,7 @@ fn encoding_of_the_idempotency_record_of_a_user() {
     let old = [words(&[SECOND, 55]), b"x".to_vec()].concat();
     let new = [words(&[SECOND, 62 | 1 << 63]), b"\x03\0\0\0annx".to_vec()].concat();
     for (version, order, share) in [(V4_WORK_BUDGET - 1, old, None), (V4_WORK_BUDGET, new, Some(words(&[1, 62])))] {
-        let mut store = Store::new(version);
+        let mut store = TestStore::new(version);
         let ann = store.add_user([]);
         store.pass(1);
         let write = KvCommand::LeaseRenew { ids: Vec::new() }.encode();

@@ -5,13 +5,13 @@ use quorate_kv::api::{PutRequest, Request};
 use quorate_kv::auth::{Access, Permission, PermissionError, Permissions};
 use quorate_kv::{IdempotentCommand, KvCommand, KvError, KvOutcome, TTL_S_MAX, V4_WORK_BUDGET, lease};
 
-use crate::store::{Store, bytes, delete, txn};
+use crate::store::{TestStore, bytes, delete, txn};
 
-fn grant(store: &mut Store, id: i64, ttl_s: i64) {
+fn grant(store: &mut TestStore, id: i64, ttl_s: i64) {
     store.execute(KvCommand::LeaseGrant { id, ttl_s }).expect("a lease");
 }
 
-fn revoke(store: &mut Store, id: i64) {
+fn revoke(store: &mut TestStore, id: i64) {
     store.execute(KvCommand::LeaseRevoke { id }).expect("a revocation");
 }
 
@@ -20,7 +20,7 @@ fn attach(key: &str, lease: i64) -> Request {
 }
 
 /// The kinds of the rows of leases, their keys and their deadlines.
-fn lease_rows(store: &Store) -> String {
+fn lease_rows(store: &TestStore) -> String {
     store.state.rows.keys().map(|row| char::from(row[0])).filter(|kind| "alt".contains(*kind)).collect()
 }
 
@@ -30,7 +30,7 @@ fn permission(access: Access, key: &str, end: &str) -> Permission {
 
 #[test]
 fn a_revoked_lease_leaves_no_rows_however_often_it_was_renewed_or_granted() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     // From the second renewal on, the first deadline has passed.
     for renewals in 0..5 {
         grant(&mut store, 7, 10);
@@ -47,7 +47,7 @@ fn a_revoked_lease_leaves_no_rows_however_often_it_was_renewed_or_granted() {
 
 #[test]
 fn next_deadline_scans_no_revoked_leases_when_none_is_left() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     for id in 1..500 {
         grant(&mut store, id, 50);
         revoke(&mut store, id);
@@ -64,7 +64,7 @@ fn next_deadline_scans_no_revoked_leases_when_none_is_left() {
 #[test]
 fn a_stale_version_3_deadline_is_removed_and_expires_no_other_lease() {
     for (ttl_s, rows) in [(None, ""), (Some(5), ""), (Some(10), ""), (Some(11), "lt")] {
-        let mut store = Store::new(V4_WORK_BUDGET - 1);
+        let mut store = TestStore::new(V4_WORK_BUDGET - 1);
         grant(&mut store, 7, 10);
         store.version = V4_WORK_BUDGET;
         revoke(&mut store, 7);
@@ -81,7 +81,7 @@ fn a_stale_version_3_deadline_is_removed_and_expires_no_other_lease() {
 
 #[test]
 fn a_lease_of_version_3_leaves_no_rows_once_it_has_outlived_its_first_deadline() {
-    let mut store = Store::new(V4_WORK_BUDGET - 1);
+    let mut store = TestStore::new(V4_WORK_BUDGET - 1);
     grant(&mut store, 7, 10);
     store.version = V4_WORK_BUDGET;
     store.pass(6);
@@ -93,7 +93,7 @@ fn a_lease_of_version_3_leaves_no_rows_once_it_has_outlived_its_first_deadline()
 
 #[test]
 fn revoked_leases_neither_slow_down_nor_hide_the_next_deadline() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     grant(&mut store, 1, 100);
     for id in 2..500 {
         store.state.take_visited();
@@ -111,7 +111,7 @@ fn revoked_leases_neither_slow_down_nor_hide_the_next_deadline() {
 
 #[test]
 fn ttl_ranges_from_one_to_nine_billion_seconds() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     assert_eq!(TTL_S_MAX, 9_000_000_000);
     for (id, ttl_s, granted) in [(1, 0, 1), (2, 1, 1), (3, TTL_S_MAX, TTL_S_MAX)] {
         assert_eq!(store.execute(KvCommand::LeaseGrant { id, ttl_s }), Ok(KvOutcome::Ttls(vec![granted])));
@@ -121,7 +121,7 @@ fn ttl_ranges_from_one_to_nine_billion_seconds() {
 
 #[test]
 fn the_permission_check_visits_one_key_for_each_permitted_range() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     let ann = store.add_user([permission(Access::ReadWrite, "a", "b"), permission(Access::ReadWrite, "c", "d")]);
     grant(&mut store, 7, 60);
     store.write((0..500).flat_map(|number| ["a", "c"].map(|prefix| attach(&format!("{prefix}{number}"), 7))));
@@ -145,7 +145,7 @@ fn the_permission_check_visits_one_key_for_each_permitted_range() {
 
 #[test]
 fn a_lease_that_is_renewed_many_times_in_one_command_is_checked_once() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     let ann = store.add_user([permission(Access::ReadWrite, "a", "b")]);
     grant(&mut store, 7, 60);
     store.write((0..500).map(|number| attach(&format!("a{number}"), 7)));
@@ -158,7 +158,7 @@ fn a_lease_that_is_renewed_many_times_in_one_command_is_checked_once() {
 
 #[test]
 fn a_renewal_needs_write_permission_on_all_keys_from_version_4_on() {
-    let mut store = Store::new(V4_WORK_BUDGET - 1);
+    let mut store = TestStore::new(V4_WORK_BUDGET - 1);
     let ann = store.add_user([permission(Access::Write, "w", ""), permission(Access::Read, "r", "")]);
     for id in 1..=4 {
         grant(&mut store, id, 60);
@@ -173,7 +173,7 @@ fn a_renewal_needs_write_permission_on_all_keys_from_version_4_on() {
                 .into_command();
         for command in [plain, idempotent] {
             assert!(store.clone().apply(&ann, command.clone()).is_ok(), "{ids:?}");
-            let mut new = Store { version: V4_WORK_BUDGET, ..store.clone() };
+            let mut new = TestStore { version: V4_WORK_BUDGET, ..store.clone() };
             assert_eq!(
                 new.apply(&ann, command).err(),
                 (!is_permitted).then_some(PermissionError::NotPermitted),

@@ -13,7 +13,7 @@ use quorate_core::{Context, LogId, StateMachine, StateMut, StateRef, Value, Valu
 use quorate_kv::api::{Compare, CompareTarget, Operand, PutRequest, RangeRequest, RangeResponse, Request, TxnRequest};
 use quorate_kv::{KEY_BYTES_MAX, Kv, KvCommand, RangeStream, RemainingCount, V4_WORK_BUDGET, range, range_page};
 
-use crate::store::{Store, bytes, delete, get, key, put, puts, txn};
+use crate::store::{TestStore, bytes, delete, get, key, put, puts, txn};
 
 /// A state like a node's: values are split by the layout, and a count visits no rows.
 #[derive(Default)]
@@ -41,7 +41,7 @@ impl ValueTail for CountedTail {
 }
 
 impl Split {
-    fn of(store: &Store) -> Self {
+    fn of(store: &TestStore) -> Self {
         let mut split = Self::default();
         for (key, value) in &store.state.rows {
             split.put(key.clone(), value.clone());
@@ -109,7 +109,7 @@ fn page(request: &RangeRequest, after: Option<&RangeResponse>) -> RangeRequest {
 
 #[test]
 fn stream_continues_after_a_key_of_the_maximum_length() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     store.write([put(&"k".repeat(KEY_BYTES_MAX), 1), put("kl", 1)]);
     let state = Split::of(&store);
     let list = get("k", "l");
@@ -122,7 +122,7 @@ fn stream_continues_after_a_key_of_the_maximum_length() {
 
 #[test]
 fn page_cost_is_independent_of_writes_since_the_list_revision() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     store.write(puts(0..5_000, 300));
     let list = RangeRequest { limit: 100, revision: store.revision(), ..get("k", "l") };
     let now = Split::of(&store);
@@ -148,7 +148,7 @@ fn page_cost_is_independent_of_writes_since_the_list_revision() {
 
 #[test]
 fn only_responses_read_values() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     store.write(puts(0..100, 300));
     let first = store.revision();
     let mut state = Split::of(&store);
@@ -184,7 +184,7 @@ proptest! {
         writes in vec((0..30_usize, 0..4_usize), 1..60),
         (at, limit, bytes_max, remembered) in (any::<prop::sample::Index>(), 0..12_i64, 0..800_usize, 1..4_usize),
     ) {
-        let mut store = Store::new(V4_WORK_BUDGET);
+        let mut store = TestStore::new(V4_WORK_BUDGET);
         for (number, deleted) in writes {
             store.write([if deleted == 3 { delete(&key(number), &key(number + 3)) } else { put(&key(number), 9) }]);
         }

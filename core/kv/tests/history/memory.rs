@@ -3,13 +3,13 @@
 use quorate_kv::api::{KeyValue, RangeRequest, RangeResponse, Request, SortOrder, SortTarget};
 use quorate_kv::{KvError, V4_WORK_BUDGET, range, range_within, read_txn_within};
 
-use crate::store::{Store, delete, get, key, put, puts, txn};
+use crate::store::{TestStore, delete, get, key, put, puts, txn};
 
 /// The memory of a key of five bytes, without its value.
 const KV_BYTES: usize = 165;
 
 /// The response, and the peak reservation.
-fn measured(store: &Store, request: &RangeRequest) -> (RangeResponse, usize) {
+fn measured(store: &TestStore, request: &RangeRequest) -> (RangeResponse, usize) {
     let mut peak = 0;
     let response = range_within(&store.state, request, &mut |bytes| {
         peak = peak.max(bytes);
@@ -20,7 +20,7 @@ fn measured(store: &Store, request: &RangeRequest) -> (RangeResponse, usize) {
 
 #[test]
 fn a_sorted_range_holds_twice_its_limit_and_returns_the_first_keys() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     // Every target has another order, and all but the key have ties.
     for round in 0..30 {
         store.write((0..7).map(|at| put(&key((round * 37 + at * 11) % 90), (round + at) % 5)));
@@ -59,7 +59,7 @@ fn a_sorted_range_holds_twice_its_limit_and_returns_the_first_keys() {
 
 #[test]
 fn a_range_reserves_its_exact_size_and_stops_when_memory_is_denied() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     store.write(puts(0..500, 100));
     store.write([put("other", 0)]);
     let all = get("k", "l");
@@ -82,7 +82,7 @@ fn a_range_reserves_its_exact_size_and_stops_when_memory_is_denied() {
 
 #[test]
 fn a_read_only_transaction_reserves_the_sum_of_its_reads() {
-    let mut store = Store::new(V4_WORK_BUDGET);
+    let mut store = TestStore::new(V4_WORK_BUDGET);
     store.write(puts(0..10, 100));
     let reads = txn([get("k", "l"), get(&key(0), ""), get("k", "l")].map(Request::Range));
     let within = |bytes_max| read_txn_within(&store.state, &reads, &mut |bytes| bytes <= bytes_max).map(drop);

@@ -1,4 +1,5 @@
-//! The simplest model of the store: a copy of all keys for every revision.
+//! An oracle for `Kv::apply`: a copy of all keys for every revision. Unlike the reference model in `sim/model`, it
+//! uses this crate's types, so the property tests compare responses directly, without a node or an API.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

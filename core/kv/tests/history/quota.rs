@@ -13,9 +13,9 @@ use quorate_kv::{
 };
 
 /// A state, and the version of its machine.
-struct Store(BTreeMap<Bytes, Bytes>, u32);
+struct QuotaStore(BTreeMap<Bytes, Bytes>, u32);
 
-impl Default for Store {
+impl Default for QuotaStore {
     fn default() -> Self {
         Self(BTreeMap::new(), 2)
     }
@@ -25,7 +25,7 @@ fn context(version: u32) -> Context {
     Context::new(LogId::new(1, 1)).as_version(version)
 }
 
-impl Store {
+impl QuotaStore {
     fn execute(&mut self, command: KvCommand) -> Result<(), KvError> {
         KvResponse::decode(&Kv.apply(&context(self.1), &command.encode(), &mut self.0))
             .expect("a response")
@@ -54,7 +54,7 @@ impl Store {
 
 #[test]
 fn a_full_store_accepts_puts_again_after_a_delete_and_a_compaction() {
-    let mut store = Store::default();
+    let mut store = QuotaStore::default();
     store.execute(KvCommand::SetLimits(Settings::new(1_000, 128))).expect("settings");
     for key in [1, 2] {
         store.change(key, Some(600)).expect("it was not full before");
@@ -73,7 +73,7 @@ fn an_alarm_lasts_until_the_next_registry_version_or_a_restore() {
     let registry = |edition, kind| {
         KvCommand::SetMembers(MemberRegistry { edition, alarms: vec![Alarm { member: 1, kind }], seats: vec![] })
     };
-    let mut store = Store::default();
+    let mut store = QuotaStore::default();
     store.execute(KvCommand::Init { cluster: 1 }).expect("an init");
     store.execute(registry(1, Alarm::NO_SPACE)).expect("the first edition");
     assert_eq!((store.change(1, Some(1)), store.change(1, None)), (Err(KvError::NoSpace), Ok(())));
@@ -86,7 +86,7 @@ fn an_alarm_lasts_until_the_next_registry_version_or_a_restore() {
 
 #[test]
 fn version_1_ignores_the_features_of_version_2() {
-    let mut store = Store::default();
+    let mut store = QuotaStore::default();
     Kv.apply(&context(1), &KvCommand::SetLimits(Settings::default()).encode(), &mut store.0);
     assert!(store.0.is_empty());
     let response = Kv.apply(&context(1), &KvCommand::Compact { revision: 1 }.encode(), &mut store.0);
@@ -104,7 +104,7 @@ proptest! {
         version in prop::sample::select(vec![V2_QUOTAS, V4_WORK_BUDGET]),
     ) {
         let set_limits = KvCommand::SetLimits(Settings::default());
-        let mut store = Store(BTreeMap::new(), version);
+        let mut store = QuotaStore(BTreeMap::new(), version);
         let mut lens = BTreeMap::new();
         store.execute(KvCommand::Init { cluster: 1 }).expect("an init");
         let mut hashes = BTreeMap::new();

@@ -12,7 +12,7 @@ use crate::store::put_document;
 
 type State = BTreeMap<Bytes, Bytes>;
 
-struct Store {
+struct RetentionStore {
     state: State,
     version: u32,
     index: u64,
@@ -21,7 +21,7 @@ struct Store {
     revisions: Vec<(Duration, u64)>,
 }
 
-impl Store {
+impl RetentionStore {
     fn new(retention: Retention, version: u32) -> Self {
         let mut store =
             Self { state: State::new(), version, index: 0, now: Duration::from_secs(5), revisions: Vec::new() };
@@ -78,7 +78,7 @@ proptest! {
         steps in prop::collection::vec((0u64..9_000, 0usize..200), 1..200),
         version in prop::sample::select(vec![V1_HISTORY, V4_WORK_BUDGET, V5_ONE_PUT_ENCODING]),
     ) {
-        let mut store = Store::new(limits, version);
+        let mut store = RetentionStore::new(limits, version);
         for (ms, bytes) in steps {
             store.pass(Duration::from_millis(ms));
             store.put(bytes);
@@ -103,7 +103,7 @@ proptest! {
 
 #[test]
 fn retention_defaults_to_one_hour_and_is_configurable() {
-    let mut store = Store::new(Retention::default(), 1);
+    let mut store = RetentionStore::new(Retention::default(), 1);
     for _ in 0..100 {
         store.pass(Duration::from_secs(60));
         store.put(10);
@@ -121,15 +121,15 @@ fn retention_defaults_to_one_hour_and_is_configurable() {
 }
 
 mod version_4 {
-    use quorate_kv::{KvCommand, Retention, Settings, V4_WORK_BUDGET, compacted, compacted_for_size};
+    use crate::store::{TestStore, put};
 
-    use crate::store::{Store, put};
+    use quorate_kv::{KvCommand, Retention, Settings, V4_WORK_BUDGET, compacted, compacted_for_size};
 
     const GIB: u64 = 1 << 30;
 
     #[test]
     fn default_size_limit_follows_volume_and_quota_until_it_is_set() {
-        let mut store = Store::empty(V4_WORK_BUDGET);
+        let mut store = TestStore::empty(V4_WORK_BUDGET);
         for (command, bytes) in [
             (KvCommand::SetVolumeSize { bytes: 80 * GIB }, 10 * GIB),
             (KvCommand::SetVolumeSize { bytes: 8 * GIB }, 10 * GIB),
@@ -145,7 +145,7 @@ mod version_4 {
 
     #[test]
     fn an_existing_history_keeps_its_limit() {
-        let mut store = Store::empty(V4_WORK_BUDGET);
+        let mut store = TestStore::empty(V4_WORK_BUDGET);
         store.write([put("a", 1)]);
         store.execute(KvCommand::SetVolumeSize { bytes: 80 * GIB }).expect("it is applied");
         assert_eq!(Retention::read(&store.state.rows), Retention::default());
@@ -153,7 +153,7 @@ mod version_4 {
 
     #[test]
     fn size_limit_applies_without_ticks_and_reports_its_compaction() {
-        let mut store = Store::new(V4_WORK_BUDGET);
+        let mut store = TestStore::new(V4_WORK_BUDGET);
         store.execute(KvCommand::SetRetention(Retention { seconds: 10, bytes: 10_000 })).expect("a retention");
         store.write([put("a", 1_000)]);
         store.pass(1);

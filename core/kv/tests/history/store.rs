@@ -75,7 +75,7 @@ impl StateMut for CountingState {
 }
 
 #[derive(Clone)]
-pub struct Store {
+pub struct TestStore {
     pub state: CountingState,
     pub version: u32,
     pub now: Duration,
@@ -83,7 +83,7 @@ pub struct Store {
 
 const OPS_MAX: u32 = 10_000;
 
-impl Store {
+impl TestStore {
     /// A store at revision 1 that counts its usage and keeps its whole history.
     pub fn new(version: u32) -> Self {
         let mut store = Self::without_settings(version);

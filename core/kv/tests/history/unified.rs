@@ -14,7 +14,7 @@ use quorate_kv::{
     V5_ONE_PUT_ENCODING, keeps_history,
 };
 
-use crate::store::{Store, bytes, put_document};
+use crate::store::{TestStore, bytes, put_document};
 use crate::{State, Step, documents, steps};
 
 /// A put of the value `v`.
@@ -80,7 +80,7 @@ fn encoding_of_puts_deletes_and_their_responses() {
         (delete("a", None), b"\x9a\x01\x03\x0a\x01a", b"\x08\x04\xb8\x01\x00"),
         (delete("", None), b"\x9a\x01\x00", b"\x08\x04\x48\x01"),
     ];
-    let mut store = Store::empty(V5_ONE_PUT_ENCODING);
+    let mut store = TestStore::empty(V5_ONE_PUT_ENCODING);
     for (command, encoded, response) in cases {
         assert_eq!(command.encode_for(V5_ONE_PUT_ENCODING), encoded, "{command:?}");
         assert_eq!(KvCommand::decode(&encoded.into()).as_ref(), Ok(&command));
@@ -90,8 +90,8 @@ fn encoding_of_puts_deletes_and_their_responses() {
 }
 
 /// Runs the steps under version 4, under version 5, and under version 5 in the encoding of version 4.
-fn compare_encodings(steps: &[Step]) -> Result<Store, TestCaseError> {
-    let mut stores = [V4_WORK_BUDGET, V5_ONE_PUT_ENCODING, V5_ONE_PUT_ENCODING].map(Store::empty);
+fn compare_encodings(steps: &[Step]) -> Result<TestStore, TestCaseError> {
+    let mut stores = [V4_WORK_BUDGET, V5_ONE_PUT_ENCODING, V5_ONE_PUT_ENCODING].map(TestStore::empty);
     for step in steps {
         match step {
             Step::Execute(command) if command.version() < V5_ONE_PUT_ENCODING => {
@@ -160,12 +160,12 @@ fn earlier_versions_reject_the_new_encoding_without_a_change() {
 
 #[test]
 fn a_retry_after_the_upgrade_gets_the_response_cached_before_it() {
-    let send = |store: &mut Store, key, command: &KvCommand| {
+    let send = |store: &mut TestStore, key, command: &KvCommand| {
         let response = store.apply(&Caller::Node, idempotent(key, command.encode_for(store.version)));
         IdempotentResponse::from_response(&response.expect("a node has all permissions")).expect("a response")
     };
-    let mut store = Store::empty(V4_WORK_BUDGET);
-    let mut upgraded = Store::empty(V5_ONE_PUT_ENCODING);
+    let mut store = TestStore::empty(V4_WORK_BUDGET);
+    let mut upgraded = TestStore::empty(V5_ONE_PUT_ENCODING);
     for (key, command) in older_commands().iter().enumerate() {
         store.version = V4_WORK_BUDGET;
         let IdempotentResponse::First(first) = send(&mut store, key, command) else { panic!("{command:?}") };
@@ -179,7 +179,7 @@ fn a_retry_after_the_upgrade_gets_the_response_cached_before_it() {
 
 #[test]
 fn puts_and_deletes_require_the_same_permissions_in_every_encoding() {
-    let mut store = Store::new(V5_ONE_PUT_ENCODING);
+    let mut store = TestStore::new(V5_ONE_PUT_ENCODING);
     let permissions = [(Access::Read, "r"), (Access::Write, "w"), (Access::ReadWrite, "rw")];
     let permission =
         |(access, key): (Access, _)| Permission { access: access.into(), key: bytes(key), ..Default::default() };

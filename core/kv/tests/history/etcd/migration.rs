@@ -17,7 +17,7 @@ use quorate_kv::{Cutover, KvCommand, MemberRegistry, V6_ETCD_MIGRATION, leases, 
 use super::fixture::{self, CLUSTER_ID, Rows, WalBuilder, database, nested, number, put_entry, rows_of};
 use super::memory_disk::MemoryDisk;
 use super::{history, small_scratch, store_of};
-use crate::store::{Store, put};
+use crate::store::{TestStore, put};
 use crate::{Step, steps};
 
 type Files = Vec<(String, Vec<u8>)>;
@@ -28,7 +28,7 @@ fn wal() -> WalBuilder {
 }
 
 fn empty_database(index: u64) -> Vec<u8> {
-    database(&Store::without_settings(V6_ETCD_MIGRATION).state.rows, index)
+    database(&TestStore::without_settings(V6_ETCD_MIGRATION).state.rows, index)
 }
 
 fn directory(disk: &MemoryDisk) -> EtcdDirectory<MemoryDisk> {
@@ -72,7 +72,7 @@ proptest! {
 
     #[test]
     fn the_result_does_not_depend_on_where_the_database_ends(steps in steps(), part in 0..=100usize) {
-        let mut store = Store::without_settings(V6_ETCD_MIGRATION);
+        let mut store = TestStore::without_settings(V6_ETCD_MIGRATION);
         let mut wal = wal();
         let mut index = 3;
         let mut db = database(&store.state.rows, index);
@@ -153,7 +153,7 @@ fn puts_under_a_nospace_alarm_are_skipped_as_in_etcd() {
 
 #[test]
 fn an_entry_whose_effect_is_uncertain_is_refused() {
-    let mut store = Store::without_settings(V6_ETCD_MIGRATION);
+    let mut store = TestStore::without_settings(V6_ETCD_MIGRATION);
     store.add_user([Permission { access: Access::Write.into(), key: "a".into(), range_end: "b".into() }]);
     let by_ann =
         |key, revision| [put_entry(key, ""), nested(100, [nested(2, "ann"), number(3, revision)].concat())].concat();
@@ -178,7 +178,7 @@ fn an_entry_whose_effect_is_uncertain_is_refused() {
 
 #[test]
 fn ids_stay_and_no_lease_expires_before_the_cutover() {
-    let mut old = Store::without_settings(V6_ETCD_MIGRATION);
+    let mut old = TestStore::without_settings(V6_ETCD_MIGRATION);
     old.execute(KvCommand::LeaseGrant { id: 1, ttl_s: 5 }).unwrap();
     old.write([put("a", 1)]);
     let grant = nested(fixture::LEASE_GRANT, [number(1, 2), number(2, 2)].concat());
@@ -245,7 +245,7 @@ fn the_directory_decides_what_a_start_does() {
 #[test]
 fn restored_directories_need_no_flag_and_differ_by_their_snapshot() {
     let fingerprint = |len| {
-        let mut store = Store::without_settings(V6_ETCD_MIGRATION);
+        let mut store = TestStore::without_settings(V6_ETCD_MIGRATION);
         store.write([put("a", len)]);
         let disk =
             MemoryDisk::default().with(wal().snapshot(1, 3, &[1, 2, 3]).with_database(database(&store.state.rows, 3)));

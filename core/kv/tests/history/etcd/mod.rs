@@ -11,15 +11,15 @@ use quorate_kv::{compacted, events, range, revision};
 
 use self::fixture::Rows;
 use self::memory_disk::MemoryDisk;
-use crate::store::{Store, get};
+use crate::store::{TestStore, get};
 
 /// Sorts in many runs, through files.
 fn small_scratch() -> Scratch {
     Scratch::in_directory(MemoryDisk::default(), "/scratch".into(), 0).with_memory(700)
 }
 
-fn store_of(rows: Rows, like: &Store) -> Store {
-    let mut store = Store { now: like.now, ..Store::empty(like.version) };
+fn store_of(rows: Rows, like: &TestStore) -> TestStore {
+    let mut store = TestStore { now: like.now, ..TestStore::empty(like.version) };
     store.state.rows = rows;
     store
 }

@@ -16,7 +16,7 @@ use quorate_kv::{
 use super::fixture::{Rows, rows_of, snapshot};
 use super::memory_disk::MemoryFile;
 use super::{history, small_scratch, store_of};
-use crate::store::{Store, delete, key, put, put_document, puts};
+use crate::store::{TestStore, delete, key, put, put_document, puts};
 use crate::{Step, steps};
 
 fn convert(file: Vec<u8>, revisions: Revisions) -> EtcdResult<(Rows, Summary)> {
@@ -25,12 +25,12 @@ fn convert(file: Vec<u8>, revisions: Revisions) -> EtcdResult<(Rows, Summary)> {
     Ok((rows_of(state), summary))
 }
 
-fn file_of(store: &Store) -> Vec<u8> {
+fn file_of(store: &TestStore) -> Vec<u8> {
     snapshot(&store.state.rows, 9, store.now, &small_scratch())
 }
 
 /// The store in its new cluster.
-fn round_trip(store: &Store, revisions: Revisions) -> Store {
+fn round_trip(store: &TestStore, revisions: Revisions) -> TestStore {
     let mut copy = store_of(convert(file_of(store), revisions).expect("it is valid").0, store);
     copy.execute(KvCommand::Init { cluster: 77 }).expect("it is claimed");
     copy
@@ -46,7 +46,7 @@ proptest! {
 
     #[test]
     fn a_converted_store_has_the_same_history_and_continues_alike(before in steps(), after in steps()) {
-        let mut store = Store::new(V6_ETCD_MIGRATION);
+        let mut store = TestStore::new(V6_ETCD_MIGRATION);
         for command in commands(&before) {
             drop(store.execute(command.clone()));
         }
@@ -64,7 +64,7 @@ proptest! {
             store.execute(KvCommand::Compact { revision: store.revision() }).expect("it is the newest");
             store.pass(0);
         }
-        let of_keys = |store: &Store| -> Vec<_> {
+        let of_keys = |store: &TestStore| -> Vec<_> {
             store.state.rows.keys().filter(|row| b"adk\xff".contains(&row[0])).cloned().collect()
         };
         prop_assert_eq!(of_keys(&copy), of_keys(&store));
@@ -87,8 +87,8 @@ proptest! {
     }
 }
 
-fn sample() -> Store {
-    let mut store = Store::new(V6_ETCD_MIGRATION);
+fn sample() -> TestStore {
+    let mut store = TestStore::new(V6_ETCD_MIGRATION);
     store.execute(KvCommand::LeaseGrant { id: -3, ttl_s: 60 }).expect("a lease");
     store.write(puts(0..60, 100));
     store.write([delete(&key(0), &key(9))]);
@@ -161,7 +161,7 @@ fn a_permission_that_grants_nothing_in_etcd_is_dropped() {
 
 #[test]
 fn a_delete_that_is_not_swept_yet_is_in_the_snapshot() {
-    let mut store = Store::new(V6_ETCD_MIGRATION);
+    let mut store = TestStore::new(V6_ETCD_MIGRATION);
     store.write(puts(0..200, 10));
     store.limit_work(Work { rows: 320, bytes: 1 << 20 });
     store.write([delete(&key(5), &key(190))]);
@@ -173,7 +173,7 @@ fn a_delete_that_is_not_swept_yet_is_in_the_snapshot() {
 
 #[test]
 fn a_tree_of_three_levels_with_large_values_round_trips() {
-    let mut store = Store::new(V6_ETCD_MIGRATION);
+    let mut store = TestStore::new(V6_ETCD_MIGRATION);
     for batch in 0..7 {
         store.write(puts(batch * 2_000..(batch + 1) * 2_000, 3_700));
     }
