@@ -355,8 +355,11 @@ fn borrowed_watch_value_is_not_notified_again() {
     explore_schedules(|| {
         let (sender, mut receiver) = OrderedWatch::channel(0);
         let shared = sender.clone();
-        let sending =
-            threads(1, move |_| (1..=CHANGES).for_each(|value| shared.send(value).expect("there is a receiver")));
+        let sending = threads(1, move |_| {
+            for value in 1..=CHANGES {
+                shared.send(value).expect("there is a receiver");
+            }
+        });
         for _ in 0..=CHANGES {
             // The value and its version must change atomically.
             let last = *receiver.borrow_and_update();

@@ -137,7 +137,11 @@ fn corrupt_log_is_rejected_with_file_and_offset_and_left_unchanged() {
     with_corruption(&cluster, "an older segment", || flip(older, first + 66), &[&name(older), &at(first)]);
     let remove = || fs::remove_file(older).expect("writable");
     with_corruption(&cluster, "an older segment is missing", remove, &[&name(older), "missing"]);
-    let remove_all = || segments.iter().for_each(|(path, _)| fs::remove_file(path).expect("writable"));
+    let remove_all = || {
+        for (path, _) in &segments {
+            fs::remove_file(path).expect("writable");
+        }
+    };
     with_corruption(&cluster, "all segments are missing", remove_all, &[]);
 
     cluster.start(0);

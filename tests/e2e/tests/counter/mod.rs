@@ -98,7 +98,11 @@ fn kill_some(cluster: &mut Cluster, throttle: &Throttle, random: &mut Random) ->
             (1..4, Ok(leader)) => vec![leader],
             _ => vec![random.below(cluster.nodes.len())],
         };
-        throttle.under_full_load(|| victims.iter().for_each(|victim| cluster.nodes[*victim].kill()));
+        throttle.under_full_load(|| {
+            for victim in &victims {
+                cluster.nodes[*victim].kill();
+            }
+        });
         e2e::pause(Duration::from_millis(random.number() % 500));
         for victim in &victims {
             cluster.start(*victim);
