@@ -22,7 +22,8 @@ pub enum Preset {
     /// REST writes that are retried under an `Idempotency-Key`.
     Retries,
     /// Both APIs, with authentication and changing permissions.
-    Rights,
+    #[value(alias = "rights")]
+    Permissions,
     /// etcd's API, with large requests, small budgets, and work that takes time.
     Cost,
 }
@@ -36,7 +37,7 @@ impl Preset {
             Self::Etcd => &[Grpc, Transactions, History, Watches, Leases],
             Self::Services => &[Gateway, History, Locks, Elections, Quota, Members, Maintenance],
             Self::Retries => &[Rest, Leases, Idempotency],
-            Self::Rights => &[Rest, Grpc, Transactions, History, Watches, Leases, Users],
+            Self::Permissions => &[Rest, Grpc, Transactions, History, Watches, Leases, Users],
             Self::Cost => &[Grpc, Bulk],
         }
     }
@@ -49,7 +50,7 @@ impl Preset {
             Self::Etcd => "runs of the preset etcd",
             Self::Services => "runs of the preset services",
             Self::Retries => "runs of the preset retries",
-            Self::Rights => "runs of the preset rights",
+            Self::Permissions => "runs of the preset permissions",
             Self::Cost => "runs of the preset cost",
         }
     }
