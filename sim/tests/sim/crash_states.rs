@@ -3,7 +3,7 @@ use sim::crash_states::{CrashEffort, PlantedBug, all, corrupt, crash};
 
 #[test]
 fn crash_states_keep_acknowledged_writes_and_corruption_is_detected() {
-    check_all(CrashEffort { second_level_every: 11, second_level_store_every: 191, ..CrashEffort::CI });
+    check_all(CrashEffort::CI);
 }
 
 #[test]
