@@ -58,7 +58,7 @@
 //! # What your workspace needs
 //!
 //! Add `quorate-sim` to `[dev-dependencies]`, and these lines to `.cargo/config.toml`. The crate does not compile
-//! without them. They affect no other Quorate crate:
+//! without them. They change the behaviour of no other Quorate crate:
 //!
 //! ```toml
 //! [build]
