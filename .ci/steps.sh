@@ -31,41 +31,16 @@ step_test() {
     timeout 4200 cargo test --workspace --locked --no-fail-fast
 }
 
-# Runs a real Kubernetes control plane on three nodes.
-step_kubernetes() {
-    with_tools tests/compat/kubernetes/run
-}
-
-# with_tools <script> [arguments...]: runs a script that installs third-party tools and tests the binary with them.
-with_tools() {
-    need_test_binary
-    "$1" "$quorate" "$cache" "${@:2}"
-}
-
-# Each run has new seeds, so it adds to the earlier ones.
-step_clients() {
-    OPERATIONS=1000 with_tools tests/compat/run differential
-}
-
 step_fmt() {
     cargo fmt --all --check
 }
 
-step_clippy() {
-    cargo clippy --workspace --all-targets --locked -- -D warnings
-}
-
-step_doc() {
+# Runs clippy on all targets, and rustdoc on the published libraries.
+step_lint() {
     need jq jq
     find_published Cargo.toml
-    # rustdoc needs each crate's dependencies checked, which the step `clippy` has done. Cargo reuses that work for our
-    # crates if these variables are as `cargo clippy` sets them, and for the others if their features are the same:
-    # --examples adds those of the dev-dependencies.
-    RUSTC_WORKSPACE_WRAPPER="$(rustc --print sysroot)/bin/clippy-driver"
-    CLIPPY_ARGS="$(printf '%s__CLIPPY_HACKERY__' -D warnings)"
-    export RUSTC_WORKSPACE_WRAPPER CLIPPY_ARGS
-    # The variable replaces the flags in .cargo/config.toml, so the flag that the simulator needs is repeated here.
-    RUSTDOCFLAGS="-D warnings --cfg madsim" cargo doc --no-deps --lib --examples --locked "${published[@]}"
+    DOCUMENTED_PACKAGES="${published[*]#--package=}" DOCUMENTATION_DIR="$scratch/documentation" \
+        RUSTC_WORKSPACE_WRAPPER="$PWD/.ci/rustc-lint" cargo build --workspace --all-targets --locked
 }
 
 # Checks the dependencies against deny.toml.
@@ -89,11 +64,12 @@ step_workflow() {
 
 # Compiles libFuzzer in two translation units. Its build script would parse the C++ library's headers for each file.
 build_libfuzzer() {
-    local manifest crate folder compile=(g++ -x c++ -std=c++17 -O2 -fPIC -fno-omit-frame-pointer -w -c)
+    local manifest crate folder level="${fuzz_opt_level:-0}"
+    local compile=(g++ -x c++ -std=c++17 "-O$level" -fPIC -fno-omit-frame-pointer -w -c)
     manifest="$(cargo metadata --format-version 1 --locked --manifest-path fuzz/Cargo.toml |
         jq -r '.packages[] | select(.name == "libfuzzer-sys") | .manifest_path')"
     crate="$(dirname "$manifest")"
-    folder="$CARGO_TARGET_DIR/fuzz/$(basename "$crate")"
+    folder="$CARGO_TARGET_DIR/fuzz/$(basename "$crate")-O$level"
     export CUSTOM_LIBFUZZER_PATH="$folder/libfuzzer.a"
     [ ! -e "$CUSTOM_LIBFUZZER_PATH" ] || return 0
     mkdir -p "$folder"
@@ -146,8 +122,24 @@ step_fuzz() {
 
 # ---- Slow groups
 
+# Runs a real Kubernetes control plane on three nodes.
+step_kubernetes() {
+    with_tools tests/compat/kubernetes/run
+}
+
+# with_tools <script> [arguments...]: runs a script that installs third-party tools and tests the binary with them.
+with_tools() {
+    need_test_binary
+    "$1" "$quorate" "$cache" "${@:2}"
+}
+
+# Each run has new seeds, so it adds to the earlier ones.
+step_clients() {
+    OPERATIONS=1000 with_tools tests/compat/run differential
+}
+
 step_long_fuzz() {
-    fuzz_opt_level='"s"' FUZZ_SECONDS="${FUZZ_SECONDS:-60}" step_fuzz
+    fuzz_opt_level=2 FUZZ_SECONDS="${FUZZ_SECONDS:-60}" step_fuzz
 }
 
 step_semver() {

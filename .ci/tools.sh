@@ -34,7 +34,7 @@ from_crates() {
 # Sets $quorate to the binary that the tests use. After the step `test`, nothing has to be built.
 need_test_binary() {
     quorate="$CARGO_TARGET_DIR/debug/quorate"
-    [ -n "${test_binary_is_built:-}" ] || cargo test --quiet --no-run --workspace --test process --locked
+    cargo test --quiet --no-run --workspace --test process --locked
 }
 
 # Sets $quorate to the binary that users build, and that published benchmarks measure.
