@@ -153,8 +153,8 @@ fn same_seed_gives_same_hash_and_another_differs() {
 
 #[test]
 fn parallel_runs_give_the_same_hashes() {
-    let one_by_one: Vec<_> = (10..14).map(hash).collect();
-    let threads: Vec<_> = (10..14).map(|seed| std::thread::spawn(move || hash(seed))).collect();
+    let one_by_one: Vec<_> = (10..20).map(hash).collect();
+    let threads: Vec<_> = (10..20).map(|seed| std::thread::spawn(move || hash(seed))).collect();
     let at_once: Vec<_> = threads.into_iter().map(|thread| thread.join().unwrap()).collect();
     assert_eq!(one_by_one, at_once);
 }
