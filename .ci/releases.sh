@@ -13,11 +13,6 @@ unpack_release() {
     git archive "$1" | tar -x -C "$source"
 }
 
-# Prints the packages that the dev profile compiles at level 0.
-unoptimised_packages() {
-    sed -n '/^\[profile\.dev\.package\]/,/^\[/s/\.opt-level = 0$//p' Cargo.toml
-}
-
 # build_release <commit> <binary>
 build_release() {
     local built="$CARGO_TARGET_DIR/debug" target="$CARGO_TARGET_DIR/releases/build" package flags=()
@@ -26,11 +21,12 @@ build_release() {
     rm -rf "$target" && mkdir -p "$target/debug/deps"
     cp -a "$built/.fingerprint" "$built/build" "$target/debug"
     find "$built/deps" -regex '.*\.\(rlib\|rmeta\|so\|d\)' ! -name 'libquorate*' ! -name 'libsim-*' -exec cp -at "$target/debug/deps" {} +
-    # Cargo reuses a dependency only if its profile is the same: keep these in step with Cargo.toml.
-    flags+=('--config=profile.dev.package."*".'{opt-level=2,codegen-units=1,debug-assertions=false})
-    for package in $(unoptimised_packages); do flags+=("--config=profile.dev.package.$package.opt-level=0"); done
+    # Cargo reuses a dependency only if its profile is the same. The profiles are at the end of every release's manifest.
+    sed -i '/^\[profile\./,$d' "$source/Cargo.toml"
+    sed -n '/^\[profile\./,$p' Cargo.toml >>"$source/Cargo.toml"
+    # Optimising the release's own code would take longer than the tests.
     for package in quorate quorate-core quorate-kv quorate-store quorate-server; do
-        flags+=("--config=profile.dev.package.$package."{opt-level=0,debug=false})
+        flags+=("--config=profile.dev.package.$package.opt-level=0")
     done
     # This builds the binary with the features that its dependencies have in the tests.
     (cd "$source" && cargo test --no-run --workspace --test process --locked --target-dir "$target" "${flags[@]}")
