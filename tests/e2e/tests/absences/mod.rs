@@ -125,6 +125,13 @@ const RULES: &[Rule] = &[
         allowed_in_tests: true,
         why: "core is pure and synchronous",
     },
+    Rule {
+        needles: &["#[test]", "#[cfg(test)]"],
+        within: &["sim/check/src", "tests/e2e/src", "server/src/main.rs", "sim/src/main.rs"],
+        except: &[],
+        allowed_in_tests: false,
+        why: "this target has `test = false`, so the test would never run: move it to the package's `tests` folder",
+    },
 ];
 
 fn root() -> PathBuf {
