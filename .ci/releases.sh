@@ -21,7 +21,7 @@ build_release() {
     rm -rf "$target" && mkdir -p "$target/debug/deps"
     cp -a "$built/.fingerprint" "$built/build" "$target/debug"
     find "$built/deps" -regex '.*\.\(rlib\|rmeta\|so\|d\)' ! -name 'libquorate*' ! -name 'libsim-*' -exec cp -at "$target/debug/deps" {} +
-    # Cargo reuses a dependency only if its profile is the same. The profiles are at the end of every release's manifest.
+    # Cargo reuses a dependency only if its profile is the same. Every release's manifest ends with its profiles.
     sed -i '/^\[profile\./,$d' "$source/Cargo.toml"
     sed -n '/^\[profile\./,$p' Cargo.toml >>"$source/Cargo.toml"
     # Optimising the release's own code would take longer than the tests.
