@@ -24,9 +24,9 @@ build_release() {
     # Cargo reuses a dependency only if its profile is the same. Every release's manifest ends with its profiles.
     sed -i '/^\[profile\./,$d' "$source/Cargo.toml"
     sed -n '/^\[profile\./,$p' Cargo.toml >>"$source/Cargo.toml"
-    # Optimising the release's own code would take longer than the tests.
+    # Optimising the release's own code would take longer than the tests. Unlike today's code, it has debug assertions.
     for package in quorate quorate-core quorate-kv quorate-store quorate-server; do
-        flags+=("--config=profile.dev.package.$package.opt-level=0")
+        flags+=("--config=profile.dev.package.$package."{opt-level=0,debug-assertions=true})
     done
     # This builds the binary with the features that its dependencies have in the tests.
     (cd "$source" && cargo test --no-run --workspace --test process --locked --target-dir "$target" "${flags[@]}")
