@@ -73,6 +73,9 @@ pub mod snapshot;
 pub mod state_keys;
 pub mod store_file;
 pub mod store_index;
+// For our own crates: it may change in any release.
+#[doc(hidden)]
+pub mod tuning;
 pub mod typed;
 pub mod wire;
 

@@ -118,6 +118,7 @@ mod store;
 mod sync;
 mod tokio;
 mod transport;
+mod tuning;
 pub mod typed;
 
 pub use bytes::Bytes;
@@ -160,6 +161,7 @@ pub mod inside {
     pub use crate::platform::{DynDisk, DynNet, DynPlatform, DynWake, Moment, Platform, RowMeter, Runtime, Spawner};
     pub use crate::sync::lock;
     pub use crate::sync::timings::Histogram;
+    pub use crate::tuning::knobs;
 
     pub mod net {
         pub use crate::platform::net::*;

@@ -21,6 +21,7 @@
 pub mod allocator;
 pub mod corpus;
 pub mod crash_states;
+pub mod knobs;
 pub mod replay;
 pub mod run;
 pub mod sweep;

@@ -76,6 +76,9 @@ mod rows;
 mod stats;
 #[cfg(test)]
 mod tests;
+// For our own crates: it may change in any release.
+#[doc(hidden)]
+pub mod tuning;
 mod txn;
 mod version;
 

@@ -66,6 +66,7 @@ mod observability;
 #[cfg_attr(not(feature = "api"), allow(dead_code, unused_imports, reason = "only the APIs use all operations"))]
 mod service;
 mod sync;
+mod tuning;
 mod util;
 
 pub use quorate::{
@@ -93,6 +94,7 @@ pub mod inside {
     pub use crate::observability::log_level::{LogLevelControl, register_log_level};
     pub use crate::service::memory::{LIMIT_MIB_MIN, default_limit as default_memory_limit, scale_to_memory};
     pub use crate::service::{AuditEvent, Auditor, Budgets, EtcdSeal, InitialSettings, RootPassword, StoreOptions};
+    pub use crate::tuning::knobs;
     pub use crate::util::name::{NAME_RULE, is_name};
     pub use crate::util::version::ETCD_VERSION;
 

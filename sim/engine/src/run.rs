@@ -9,6 +9,7 @@ use std::time::Duration;
 use openraft_rt::AsyncRuntime;
 use quorate_check::history::{Operation, Violation};
 use quorate_core::StateMachine;
+use quorate_core::tuning::TunedThread;
 
 use crate::abbreviate::{collapse_runs, shorten};
 use crate::client::{ClientJournal, OpHistory, SimClient};
@@ -52,7 +53,7 @@ pub struct Stats {
     pub faults: BTreeMap<&'static str, u64>,
     /// Process restarts.
     pub restarts: u64,
-    /// How often the run reached each coverage target.
+    /// How often the run reached each coverage target. A probe in Quorate's code counts once in a run.
     pub reached: BTreeMap<&'static str, u64>,
     /// Disk events, by name.
     pub disk: BTreeMap<&'static str, u64>,
@@ -154,7 +155,10 @@ fn run_into<S: Subject>(subject: &S, plan: &RunPlan, steps: Vec<Step>, trace: &T
     let caught = catch_unwind(AssertUnwindSafe(move || {
         in_simulation(seed, move || async move {
             let _lines = observers.1.is_recording().then(|| log::record(&observers.1));
-            execute(subject, run, &steps, identities, observers).await
+            let thread = TunedThread::new(&run.knobs);
+            let mut report = execute(subject, run, &steps, identities, observers).await;
+            report.stats.reached.extend(thread.probes_hit().into_iter().map(|probe| (probe, 1)));
+            report
         })
     }));
     caught.unwrap_or_else(|panic| {

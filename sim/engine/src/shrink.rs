@@ -1,8 +1,9 @@
 //! Shrinking: minimizes a failing plan while it still violates the same property.
 //!
 //! Delta debugging (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", IEEE TSE 2002) over the
-//! faults and bursts: halves, then quarters, down to single ones. The other parts of a plan follow in turn: clients,
-//! operations, nodes, durations, settings. A round tries all of them; there are more rounds until one changes nothing.
+//! faults, bursts and knobs: halves, then quarters, down to single ones. The other parts of a plan follow in turn:
+//! clients, operations, nodes, durations, settings. A round tries all of them; there are more rounds until one changes
+//! nothing.
 //!
 //! A run is chaotic: removing any fault, even an unrelated one, shifts everything after it, and a timing-dependent bug
 //! may disappear. Three things help:
@@ -56,6 +57,10 @@ enum ShrinkPass {
     Bursts {
         chunk: usize,
     },
+    /// Gives `chunk` adjacent knobs their defaults.
+    Knobs {
+        chunk: usize,
+    },
     Core,
     Clients,
     Operations,
@@ -96,9 +101,10 @@ impl ShrinkPass {
         let parts = parts.map(|one_in| Self::Part { one_in });
         let faults = halves(plan.faults.len()).map(|chunk| Self::Faults { chunk });
         let bursts = halves(plan.workload.bursts_ms.len()).map(|chunk| Self::Bursts { chunk });
+        let knobs = halves(plan.knobs.len()).map(|chunk| Self::Knobs { chunk });
         let others =
             [Self::Core, Self::Clients, Self::Operations, Self::Nodes, Self::Sooner, Self::Healing, Self::Durations];
-        parts.chain(faults).chain(bursts).chain(others).chain([Self::Setup, Self::Workload]).collect()
+        parts.chain(faults).chain(bursts).chain(knobs).chain(others).chain([Self::Setup, Self::Workload]).collect()
     }
 
     /// Simpler plans, the simplest first. Each is strictly simpler than `plan`.
@@ -112,6 +118,11 @@ impl ShrinkPass {
             Self::Bursts { chunk } => {
                 let fewer = without(&plan.workload.bursts_ms, chunk);
                 fewer.map(|bursts_ms| with_workload(plan, |w| w.bursts_ms = bursts_ms.clone())).collect()
+            }
+            Self::Knobs { chunk } => {
+                let knobs = Vec::from_iter(plan.knobs.clone());
+                let fewer = without(&knobs, chunk);
+                fewer.map(|knobs| RunPlan { knobs: knobs.into_iter().collect(), ..plan.clone() }).collect()
             }
             Self::Core => vec![RunPlan { core: Core::default(), ..plan.clone() }],
             Self::Clients => {

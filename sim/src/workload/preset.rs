@@ -6,6 +6,7 @@ use quorate_sim::run::Stats;
 
 use super::features::{Feature, Features, name_of};
 use super::tasks;
+use crate::knobs;
 
 /// Which features the clients of a seed use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -68,6 +69,7 @@ impl Preset {
     /// The plan of a seed.
     pub fn draw(self, seed: u64) -> RunPlan {
         let mut plan = RunPlan::draw(seed);
+        plan.knobs = knobs::draw(seed);
         let drawn = if self == Self::Mixed { Features::draw(&plan) } else { Features::of_version(&plan) };
         plan.workload.api = format!("{}{drawn}", name_of(&self));
         if let Ok(features) = features_of(&plan) {
@@ -83,7 +85,12 @@ impl Preset {
     pub fn load(self, target: &str) -> Result<RunPlan, PlanError> {
         match target.parse() {
             Ok(seed) => Ok(self.draw(seed)),
-            Err(_) => RunPlan::load(target).and_then(|plan| features_of(&plan).map(|_| plan)),
+            Err(_) => {
+                let plan = RunPlan::load(target)?;
+                features_of(&plan)?;
+                knobs::check(&plan)?;
+                Ok(plan)
+            }
         }
     }
 }

@@ -72,7 +72,7 @@ impl RunPlan {
             setup.draw_distance(&mut SplitMix::labelled(seed, "distance"));
         }
         let core = Core::draw(seed, nodes);
-        let plan = Self { seed, nodes, spares: members.spares, heal_ms, canary: false, setup, workload, faults, core };
+        let plan = Self { spares: members.spares, setup, workload, faults, core, ..Self::new(seed, nodes, heal_ms) };
         if SplitMix::labelled(seed, "single node").chance(SINGLE_NODE_PER_MILLE) {
             return plan.into_single_node();
         }

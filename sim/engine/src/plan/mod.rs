@@ -28,6 +28,7 @@ mod short_log;
 mod slow_command;
 mod text;
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -66,6 +67,10 @@ pub struct RunPlan {
     /// The node settings.
     #[serde(default)]
     pub setup: NodeSetup,
+    /// Internal thresholds of Quorate that differ from production, by name; durations are in milliseconds. The names may
+    /// change in any release. [`RunPlan::draw`] sets none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub knobs: BTreeMap<String, u64>,
     /// The client workload.
     #[serde(default)]
     pub workload: Workload,
@@ -436,6 +441,7 @@ impl RunPlan {
             heal_ms,
             canary: false,
             setup: NodeSetup::default(),
+            knobs: BTreeMap::new(),
             workload: Workload::default(),
             faults: Vec::new(),
             core: Core::default(),

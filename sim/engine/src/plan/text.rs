@@ -150,6 +150,7 @@ mod tests {
             spares: 0,
             heal_ms: 5_000,
             canary: false,
+            knobs: Default::default(),
             core: Core::default(),
             setup: NodeSetup::default(),
             workload: Workload { keys: 2, ..Workload::default() },

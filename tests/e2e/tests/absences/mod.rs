@@ -2,6 +2,7 @@
 //! than its seed, and one source layout. The rules cover what the `clippy.toml` files do not: keywords, whole modules,
 //! and single folders of a package.
 
+mod constants;
 mod cycles;
 mod features;
 mod parallel_bindings;
@@ -36,9 +37,10 @@ const OS_BINDING: &[&str] = &["io/src/runtime", "io/src/tokio"];
 /// Simulated code in a package whose `clippy.toml` must allow the real world.
 const HANDLE: &str = "server/store/src/handle";
 
-/// Where `static` is allowed: the OS binding, a run's clocks, timers and meter (each run has its own thread), and the
-/// allocator of the simulator's binaries.
+/// Where `static` is allowed: the OS binding, a run's knobs, clocks, timers and meter (each run has its own thread),
+/// and the allocator of the simulator's binaries.
 const STATICS: &[&str] = &[
+    "core/src/tuning/run.rs",
     "io/src/runtime",
     "io/src/tokio",
     "sim/engine/src/platform/clock.rs",

@@ -1,0 +1,6 @@
+//! The thresholds of the state machine: see [`quorate_core::tuning`].
+
+/// The knobs of this module.
+pub fn knobs() -> Vec<quorate_core::tuning::KnobSpec> {
+    Vec::new()
+}
