@@ -238,6 +238,10 @@ impl<'a> Nemesis<'a> {
                 self.schedule_in(fault.for_ms / 2, FaultEnd::Strand(detained, fault.for_ms.div_ceil(2)));
                 None
             }
+            FaultSpec::DelayedResponses(target) => {
+                let node = victim(cluster, *target) as u32 + 1;
+                Some(FaultEnd::Deliver(cluster.world.network().detain_responses(node)))
+            }
             _ => inject(cluster, fault),
         };
         if let Some(ending) = ending {
@@ -456,7 +460,7 @@ fn inject(cluster: &mut SimCluster, fault: &TimedFault) -> Option<FaultEnd> {
         }
         // These are handled elsewhere.
         FaultSpec::Disk(_) | FaultSpec::Clog(_) | FaultSpec::LateBytes(..) | FaultSpec::SlowCommand => None,
-        FaultSpec::Member(_) | FaultSpec::Mistake(_) => None,
+        FaultSpec::Member(_) | FaultSpec::Mistake(_) | FaultSpec::DelayedResponses(_) => None,
     }
 }
 

@@ -2,8 +2,9 @@
 
 use super::choice::{in_a_burst, some_nodes, two_nodes, weighted};
 use super::{
-    Core, FaultSpec, MemberFault, NodeSetup, RunPlan, TimedFault, Victim, Workload, bandwidth, clock, connection, disk,
-    disk_speed, dns, first_node, incident, maintenance, member, mistake, short_log, slow_command,
+    Core, FaultSpec, MemberFault, NodeSetup, RunPlan, TimedFault, Victim, Workload, bandwidth, clock, connection,
+    delayed_responses, disk, disk_speed, dns, first_node, incident, maintenance, member, mistake, short_log,
+    slow_command,
 };
 use crate::SplitMix;
 
@@ -60,6 +61,13 @@ impl RunPlan {
         }
         let mut bandwidth = SplitMix::labelled(seed, "bandwidth");
         faults.extend(bandwidth::draw(&mut bandwidth, nodes, heal_ms, &mut setup, &mut workload));
+        if !incident.is_exclusive {
+            faults.extend(delayed_responses::draw(
+                &mut SplitMix::labelled(seed, "delayed responses"),
+                &faults,
+                heal_ms,
+            ));
+        }
         let mistake = mistake::draw(&mut SplitMix::labelled(seed, "mistakes"), nodes, heal_ms, setup.memory);
         mistake.clear_quiet_period(&mut faults);
         faults.extend(mistake.faults);

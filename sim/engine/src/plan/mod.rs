@@ -15,6 +15,7 @@ mod choice;
 mod clock;
 mod connection;
 mod core;
+mod delayed_responses;
 mod disk;
 mod disk_speed;
 mod dns;
@@ -306,6 +307,9 @@ pub enum FaultSpec {
     /// Not a fault: reseeds all randomness of the run from this time on. The number distinguishes such futures of one
     /// plan. Never drawn: [`crate::rewind`] uses it.
     OtherFuture(u64),
+    /// The node's responses on its existing connections are held back, and arrive when the fault ends. Its own requests
+    /// are not delayed.
+    DelayedResponses(Victim),
 }
 
 impl FaultSpec {
@@ -325,6 +329,7 @@ impl FaultSpec {
             Self::HalfOpen(..) => "silently dropped connections",
             Self::ConnectHang(..) => "hanging connects",
             Self::LateBytes(..) => "late bytes",
+            Self::DelayedResponses(_) => delayed_responses::CLASS,
             Self::SlowLookUps(_) => "slow DNS lookups",
             Self::FailingLookUps => "failing DNS lookups",
             Self::ClockStep(..) => "clock step",
@@ -364,6 +369,7 @@ impl FaultSpec {
             Self::Kill(victim)
             | Self::PowerLoss(victim)
             | Self::Pause(victim)
+            | Self::DelayedResponses(victim)
             | Self::DiskStall(victim)
             | Self::ClockStep(victim, _)
             | Self::ClockDrift(victim, _) => vec![*victim],
@@ -427,7 +433,7 @@ pub fn fault_classes() -> Vec<&'static str> {
     classes.extend(dns::CLASSES);
     classes.extend(member::CLASSES);
     classes.extend(disk::CLASSES.iter().filter(|(_, most)| *most > 0).map(|(class, _)| *class));
-    classes.extend([disk::SLOW_SYNCS, slow_command::CLASS]);
+    classes.extend([disk::SLOW_SYNCS, slow_command::CLASS, delayed_responses::CLASS]);
     classes
 }
 
@@ -603,6 +609,7 @@ impl fmt::Display for FaultSpec {
             Self::HalfOpen(a, b) => write!(f, "silently drop the connections n{a} <-> n{b}"),
             Self::ConnectHang(a, b) => write!(f, "new connections n{a} <-> n{b} hang"),
             Self::LateBytes(a, b) => write!(f, "break the connections n{a} -> n{b}, their bytes arrive late"),
+            Self::DelayedResponses(victim) => write!(f, "delay the responses of {victim}"),
             Self::SlowLookUps(ms) => write!(f, "DNS lookups take {ms} ms"),
             Self::FailingLookUps => f.write_str("DNS lookups fail"),
             Self::ClockStep(victim, ms) => write!(f, "clock of {victim} jumps by {ms} ms"),

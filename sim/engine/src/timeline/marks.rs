@@ -83,6 +83,7 @@ pub(super) fn mark(event: &Recorded) -> Option<EventMark> {
         "net bounce" => ("net", "reset", format!("connection {a}: its other end is gone"), 1),
         "net forget" => ("net", "forgotten", format!("{b} connections with n{a} are dropped by a firewall"), 1),
         "net detain" => ("net", "held", format!("{b} connections to n{a} are held back"), 1),
+        "net detain responses" => ("net", "held", format!("the responses on {b} connections are held back"), 1),
         "net strand" => {
             ("net", "stranded", format!("connection {a} is broken for this node; its bytes are still in flight"), 1)
         }

@@ -227,6 +227,11 @@ impl Network {
         StalledConnections { from, ids: self.lock().detain(global_now(), from, to) }
     }
 
+    /// Holds back what a machine sends on the connections that it has accepted, until [`Network::release`].
+    pub fn detain_responses(&self, from: u32) -> StalledConnections {
+        StalledConnections { from, ids: self.lock().detain_responses(global_now(), from) }
+    }
+
     /// Gives the sender of detained connections an error on them, so that it may reconnect.
     pub fn strand(&self, detained: &StalledConnections) {
         self.lock().strand(global_now(), detained.from, &detained.ids);

@@ -378,3 +378,20 @@ fn detained_bytes_arrive_after_a_new_connection_is_up() {
         assert_eq!((counters.stranded, counters.late_bytes), (1, 4));
     });
 }
+
+#[test]
+fn detained_responses_arrive_late_and_requests_do_not() {
+    run(1, || async {
+        let Pair { network, mut near, mut far, .. } = pair(1).await;
+        // The first machine has dialled, so it sends no responses.
+        network.detain_responses(1);
+        let detained = network.detain_responses(2);
+        send(&mut near, b"request").await.unwrap();
+        assert_eq!(receive(&mut far).await.0, "request");
+        send(&mut far, b"response").await.unwrap();
+        assert_eq!(receive(&mut near).await.0, "");
+        network.release(&detained);
+        let (bytes, end) = receive(&mut near).await;
+        assert!(bytes == "response" && end.is_none(), "{bytes:?}");
+    });
+}

@@ -79,13 +79,24 @@ impl NetState {
         let mut detained = Vec::new();
         for (id, connection) in self.between(from, to) {
             let side = usize::from(connection.sides[0].node != from);
-            if !connection.pipes[side].held && !connection.is_gone(side) {
-                connection.pipes[side].held = true;
-                connection.pipes[side].hold(now, false);
+            if connection.detain(now, side) {
                 detained.push(*id);
             }
         }
         self.event(now, from, "net detain", "", [u64::from(to), detained.len() as u64]);
+        detained
+    }
+
+    /// Holds back what a machine sends on the connections that it has accepted, which it returns.
+    pub(in super::super) fn detain_responses(&mut self, now: u64, from: u32) -> Vec<u64> {
+        let mut detained = Vec::new();
+        for (id, connection) in &mut self.connections {
+            let [client, server] = [connection.sides[0].node, connection.sides[1].node];
+            if server == from && client != from && connection.detain(now, 1) {
+                detained.push(*id);
+            }
+        }
+        self.event(now, from, "net detain responses", "", [0, detained.len() as u64]);
         detained
     }
 

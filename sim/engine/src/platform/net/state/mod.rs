@@ -210,6 +210,16 @@ impl SimConnection {
         !self.sides[side].reading && !self.sides[side].writing
     }
 
+    /// Holds back the bytes from `side`. Returns `false` if they are held already, or that side is gone.
+    fn detain(&mut self, now: u64, side: usize) -> bool {
+        if self.pipes[side].held || self.is_gone(side) {
+            return false;
+        }
+        self.pipes[side].held = true;
+        self.pipes[side].hold(now, false);
+        true
+    }
+
     /// Lets `side` learn at `due` that the connection is broken.
     fn break_at(&mut self, side: usize, due: u64, rng: &mut SplitMix) -> bool {
         self.sides[side].reset_at = Some(due);
