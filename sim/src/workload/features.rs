@@ -49,6 +49,8 @@ pub(super) enum Feature {
     Options,
     /// Hundreds of keys against small budgets, with the work of every step metered.
     Bulk,
+    /// Requests at the thresholds of the run and the limits of the APIs, and reused names.
+    Boundaries,
 }
 
 impl Feature {
@@ -59,6 +61,7 @@ impl Feature {
             Self::Locks | Self::Elections | Self::Idempotency | Self::Users => 350,
             Self::Transactions | Self::History | Self::Watches | Self::Leases | Self::Options => 500,
             Self::Bulk => 50,
+            Self::Boundaries => 400,
         }
     }
 }
@@ -90,7 +93,7 @@ impl Features {
         }
         if rng.chance(if plan.setup.log_kib_max > 0 { SHORT_LOG_NO_HISTORY_PER_MILLE } else { NO_HISTORY_PER_MILLE }) {
             use Feature::*;
-            features.enabled.retain(|feature| [Backups, Idempotency, Invalid, Options].contains(feature));
+            features.enabled.retain(|feature| [Backups, Idempotency, Invalid, Options, Boundaries].contains(feature));
             features.enabled.insert(Rest);
         } else if !features.has(Feature::Rest) && !features.has_etcd() {
             features.enabled.insert(Feature::Grpc);

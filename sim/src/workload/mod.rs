@@ -18,6 +18,7 @@ mod preset;
 mod restore;
 mod server;
 mod tasks;
+mod thresholds;
 
 use std::sync::Arc;
 
@@ -40,6 +41,7 @@ use self::op::{Op, OpResult};
 pub use self::preset::Preset;
 use self::server::Server;
 use self::tasks::{Draw, Memory};
+use self::thresholds::Thresholds;
 
 /// The situations that a sweep of the mixed workload must reach.
 pub fn goals() -> Vec<Goal> {
@@ -61,6 +63,7 @@ pub struct ServerSubject(Arc<Setup>);
 struct Setup {
     plan: RunPlan,
     features: Features,
+    thresholds: Thresholds,
 }
 
 impl ServerSubject {
@@ -68,14 +71,14 @@ impl ServerSubject {
     /// If the plan has an unknown feature. [`Preset::load`] rejects such a plan.
     pub fn of(plan: &RunPlan) -> Self {
         let features = preset::features_of(plan).unwrap_or_else(|error| panic!("{error}"));
-        Self(Arc::new(Setup { plan: plan.clone(), features }))
+        Self(Arc::new(Setup { plan: plan.clone(), features, thresholds: Thresholds::of(plan) }))
     }
 
     /// Draws an operation without a client's memory.
     fn draw_with<T>(&self, rng: &mut SplitMix, serials: &mut Serials, draw: impl FnOnce(&mut Draw<'_>) -> T) -> T {
         let memory = &Memory::default();
         let workload = &self.0.plan.workload;
-        draw(&mut Draw::new(&self.0.features, workload, memory, rng, (serials.client, serials.take())))
+        draw(&mut Draw::new(&self.0, workload, memory, rng, (serials.client, serials.take())))
     }
 }
 
@@ -123,7 +126,7 @@ impl Subject for ServerSubject {
     }
 
     fn hang(&self, op: Op, memory: &Memory, workload: &Workload, rng: &mut SplitMix) -> Op {
-        Op::new(op.id, Draw::new(&self.0.features, workload, memory, rng, op.id).operation())
+        Op::new(op.id, Draw::new(&self.0, workload, memory, rng, op.id).operation())
     }
 
     fn remember(&self, memory: &mut Memory, op: &Op, _outcome: &OpResult) {

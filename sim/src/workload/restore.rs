@@ -132,7 +132,7 @@ async fn serve(
     let mut calls = Vec::new();
     for (serial, (draw, must_succeed)) in (1..).zip(TASKS) {
         let id = (CLIENT, serial);
-        let op = Op::new(id, draw(&mut Draw::new(&setup.features, &setup.plan.workload, &memory, rng, id)));
+        let op = Op::new(id, draw(&mut Draw::new(setup, &setup.plan.workload, &memory, rng, id)));
         let executed = machine.spawn(op.clone().execute(server.clone())).expect("the process runs");
         let status = SimRuntime::timeout(TIMEOUT, executed).await.ok().and_then(Result::ok).map(|it| it.outcome.status);
         if must_succeed && status != Some(OpStatus::Done) {

@@ -6,7 +6,9 @@ use quorate_sim::SplitMix;
 use quorate_sim::plan::Workload;
 
 use super::Memory;
+use crate::workload::Setup;
 use crate::workload::features::{Feature, Features};
+use crate::workload::thresholds::Thresholds;
 
 /// A client, and the serial number of its operation.
 pub(crate) type OpId = (u64, u64);
@@ -21,6 +23,7 @@ const PREFIXES: [&str; 4] = ["a/", "b/", "a/0", "a"];
 pub(crate) struct Draw<'a> {
     pub(crate) id: OpId,
     pub(super) features: &'a Features,
+    pub(super) thresholds: &'a Thresholds,
     pub(super) workload: &'a Workload,
     pub(super) memory: &'a Memory,
     pub(super) rng: &'a mut SplitMix,
@@ -31,14 +34,15 @@ pub(crate) struct Draw<'a> {
 }
 
 impl<'a> Draw<'a> {
-    pub(crate) fn new(
-        features: &'a Features,
+    pub(in crate::workload) fn new(
+        setup: &'a Setup,
         workload: &'a Workload,
         memory: &'a Memory,
         rng: &'a mut SplitMix,
         id: OpId,
     ) -> Self {
-        Self { id, features, workload, memory, protocol: features.protocol(rng), rng, values: 0 }
+        let Setup { features, thresholds, .. } = setup;
+        Self { id, features, thresholds, workload, memory, protocol: features.protocol(rng), rng, values: 0 }
     }
 
     pub(super) fn has(&self, feature: Feature) -> bool {

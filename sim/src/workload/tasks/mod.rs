@@ -1,6 +1,7 @@
 //! What clients do. Each module draws the tasks of some features, from what its client remembers of earlier calls.
 
 mod auth;
+mod boundaries;
 mod bulk;
 mod cluster;
 mod draw;
@@ -143,6 +144,7 @@ const TASKS: &[(Feature, u64, DrawTask)] = &[
     (Feature::Backups, 3, cluster::draw_backup),
     (Feature::Maintenance, 8, cluster::draw_maintenance),
     (Feature::Bulk, 200, bulk::draw),
+    (Feature::Boundaries, 10, boundaries::draw),
 ];
 /// The weight of plain reads and writes.
 const PLAIN_WEIGHT: u64 = 40;

@@ -15,7 +15,7 @@ const PAGE_ITEMS: usize = 500;
 
 impl Draw<'_> {
     /// Whether the run may start a history. A store without one is a mode of its own.
-    pub(super) fn allows_history(&self) -> bool {
+    pub(crate) fn allows_history(&self) -> bool {
         self.features.has_etcd() || self.has(Feature::History)
     }
 

@@ -1,0 +1,91 @@
+//! Values and batches whose size is that of a knob.
+
+use model::api::kv::{Delete, KvRequest, List, Put, Txn, TxnOp};
+use model::api::lease::LeaseRequest;
+use model::api::{ByteString, KeyRange};
+
+use super::{around, chooses_lease_ids, lease, put};
+use crate::workload::features::Feature;
+use crate::workload::tasks::{Draw, Task, kv, watch};
+
+/// The keys of a batch.
+const PREFIX: &str = "a/n";
+/// A threshold may count the key and the headers of a row, an entry or a message. They take at most this much.
+const OVERHEAD_BYTES_MAX: u64 = 80;
+
+/// A put whose value, alone or with its overhead, is about as long as a threshold.
+pub(super) fn draw_size(draw: &mut Draw<'_>) -> Option<Task> {
+    let thresholds = Some(&draw.thresholds.bytes).filter(|all| !all.is_empty())?;
+    let threshold = draw.one_of(thresholds);
+    let overhead = if draw.chance(400) { 0 } else { draw.rng.below(OVERHEAD_BYTES_MAX) };
+    let bytes = around(draw, threshold.saturating_sub(overhead) as usize);
+    let key = draw.key();
+    let value = draw.value_of(bytes);
+    Some(put(draw, key, value, 0))
+}
+
+/// About as many keys, leases, watchers or concurrent requests as a threshold.
+pub(super) fn draw_count(draw: &mut Draw<'_>) -> Option<Task> {
+    let thresholds = Some(&draw.thresholds.counts).filter(|all| !all.is_empty())?;
+    let threshold = draw.one_of(thresholds);
+    let count = around(draw, threshold as usize).max(1);
+    Some(match draw.rng.below(8) {
+        0 | 1 if chooses_lease_ids(draw) => leases(draw, count),
+        2 if chooses_lease_ids(draw) => keys_of_a_lease(draw, count),
+        3 if draw.has(Feature::Watches) && !draw.is_rest() => {
+            let writes = write_keys(draw, count, 0);
+            let watchers = watch::herd(draw, vec![KeyRange::prefix(PREFIX); count], count as u64 + 1);
+            Task::Sequence(vec![writes, watchers])
+        }
+        _ => {
+            let writes = write_keys(draw, count, 0);
+            Task::Sequence(vec![writes, use_keys(draw, count)])
+        }
+    })
+}
+
+/// Writes keys in one revision, or in concurrent requests.
+fn write_keys(draw: &mut Draw<'_>, count: usize, lease: i64) -> Task {
+    let is_atomic = draw.has(Feature::Transactions) && draw.chance(600);
+    let mut puts = Vec::new();
+    for number in 0..count {
+        let key = ByteString::from(format!("{PREFIX}{number}"));
+        puts.push(Put { key, value: draw.value_of(0), lease, ..Put::default() });
+    }
+    if is_atomic {
+        return KvRequest::Txn(Txn::of(puts.into_iter().map(TxnOp::Put))).into();
+    }
+    Task::Concurrent(puts.into_iter().map(|it| put(draw, it.key, it.value, lease)).collect())
+}
+
+/// Deletes the keys of a batch at once, or lists them in pages of about their number.
+fn use_keys(draw: &mut Draw<'_>, count: usize) -> Task {
+    if draw.allows_history() && draw.chance(600) {
+        let prev_kv = !draw.is_rest() && draw.chance(500);
+        return KvRequest::Delete(Delete { range: KeyRange::prefix(PREFIX), prev_kv }).into();
+    }
+    let limit = Some(around(draw, count).max(1));
+    Task::Kv(kv::Flow::Pages(KvRequest::List(List { prefix: PREFIX.into(), limit, ..List::default() })))
+}
+
+/// Leases that are renewed together, and expire together.
+fn leases(draw: &mut Draw<'_>, count: usize) -> Task {
+    let ids: Vec<i64> = (0..count as i64).map(|number| lease_id(draw) + number).collect();
+    let grants = ids.iter().map(|id| lease(LeaseRequest::Grant { id: *id, ttl_s: 1 }));
+    let renewals = ids.iter().map(|id| lease(LeaseRequest::Renew { id: *id }));
+    Task::Sequence(vec![Task::Concurrent(grants.collect()), Task::Concurrent(renewals.collect())])
+}
+
+/// A lease whose keys go with it, when it is revoked or expires.
+fn keys_of_a_lease(draw: &mut Draw<'_>, count: usize) -> Task {
+    let id = lease_id(draw);
+    let mut tasks = vec![lease(LeaseRequest::Grant { id, ttl_s: 1 }), write_keys(draw, count, id)];
+    tasks.extend(draw.chance(500).then(|| lease(LeaseRequest::Revoke { id })));
+    Task::Sequence(tasks)
+}
+
+/// The first of 256 ids that only this operation uses.
+fn lease_id(draw: &Draw<'_>) -> i64 {
+    let (client, serial) = draw.id;
+    (1 << 62 | client << 32 | serial << 8).cast_signed()
+}
