@@ -3,26 +3,15 @@
 //!
 //! `cargo run --profile dist -p sim --example speed [FIRST..END]` runs the seeds of a range, one after the other on one
 //! thread, in the order of their cluster's size. It measures the time of the processor, so other work on the machine
-//! disturbs little. Linux only.
+//! disturbs little.
 #![allow(clippy::disallowed_macros, reason = "an application: it prints")]
 
 use std::ops::Range;
 
 use sim::allocator::keep_freed_memory;
+use sim::cpu_time::cpu_time;
 use sim::run::run;
 use sim::workload::Preset;
-
-/// The unit of times in `/proc`: `USER_HZ`, which is the same on all common platforms.
-const TICKS_PER_SECOND: f64 = 100.0;
-
-/// Seconds that processors have spent on this process, including the system's work for it.
-fn cpu_seconds() -> Result<f64, String> {
-    let stat = std::fs::read_to_string("/proc/self/stat").map_err(|e| format!("/proc/self/stat: {e}"))?;
-    // The second field is a name in brackets, which may hold spaces; user and system time are the 14th and 15th.
-    let after_name = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
-    let ticks = after_name.split_whitespace().skip(11).take(2).filter_map(|field| field.parse::<f64>().ok());
-    Ok(ticks.sum::<f64>() / TICKS_PER_SECOND)
-}
 
 fn seeds() -> Result<Range<u64>, String> {
     let Some(text) = std::env::args().nth(1) else { return Ok(0..200) };
@@ -37,7 +26,7 @@ fn main() -> Result<(), String> {
     run(&Preset::Mixed.draw(seeds.start), 0);
     println!("nodes  seeds  simulated s  CPU s  simulated s/core s  seeds/h/core  operations/core s  faults/core s");
     for nodes in [3, 5] {
-        let began = cpu_seconds()?;
+        let began = cpu_time().as_secs_f64();
         let mut count = 0.0;
         let mut simulated = 0.0;
         let mut operations = 0.0;
@@ -53,7 +42,7 @@ fn main() -> Result<(), String> {
             operations += (stats.acknowledged + stats.unknown + stats.not_applied) as f64;
             faults += stats.faults.values().sum::<u64>() as f64;
         }
-        let cpu = (cpu_seconds()? - began).max(1.0 / TICKS_PER_SECOND);
+        let cpu = (cpu_time().as_secs_f64() - began).max(1.0 / TICKS_PER_SECOND);
         println!(
             "{nodes:>5}  {count:>5}  {simulated:>11.0}  {cpu:>5.2}  {:>18.0}  {:>12.0}  {:>17.0}  {:>13.0}",
             simulated / cpu,

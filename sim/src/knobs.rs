@@ -74,3 +74,48 @@ pub fn check(plan: &RunPlan) -> Result<(), PlanError> {
         }),
     }
 }
+
+/// The knobs as a table.
+pub fn table() -> String {
+    let knobs = all();
+    let width = knobs.iter().map(|knob| knob.name.len()).max().unwrap_or(0);
+    let mut text = format!("{:<width$}  {:>12}  drawn (durations in milliseconds)\n", "knob", "default");
+    for KnobSpec { name, default, drawn, .. } in knobs {
+        text += &format!("{name:<width$}  {default:>12}  {} to {}\n", drawn.start(), drawn.end());
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn every_knob_is_drawn_within_its_range() {
+        let seeds: Vec<_> = (0..200).map(draw).collect();
+        for knob in all() {
+            let values: Vec<_> = seeds.iter().filter_map(|values| values.get(knob.name)).collect();
+            assert!(values.iter().any(|value| **value != knob.default), "{} keeps its default", knob.name);
+            assert!(values.iter().all(|value| knob.drawn.contains(value)), "{}: {values:?}", knob.name);
+        }
+        assert!(seeds.iter().any(BTreeMap::is_empty), "some seeds run with the production values");
+    }
+
+    #[test]
+    fn every_value_of_a_range_can_be_drawn() {
+        let mut rng = SplitMix::new(0);
+        let values: BTreeSet<_> = (0..1_000).map(|_| draw_value(&(3..=12), &mut rng)).collect();
+        assert_eq!(values, (3..=12).collect());
+    }
+
+    #[test]
+    fn unknown_knob_is_rejected_by_name() {
+        let mut plan = RunPlan::new(0, 3, 1_000);
+        plan.knobs.insert(all()[0].name.to_owned(), 1);
+        assert!(check(&plan).is_ok());
+        plan.knobs.insert("no.such_knob".to_owned(), 1);
+        assert!(check(&plan).is_err_and(|error| error.to_string().contains("\"no.such_knob\" is not known")));
+    }
+}

@@ -20,8 +20,10 @@
 
 pub mod allocator;
 pub mod corpus;
+pub mod cpu_time;
 pub mod crash_states;
 pub mod knobs;
+pub mod probes;
 pub mod replay;
 pub mod run;
 pub mod sweep;

@@ -1,7 +1,7 @@
 //! `sim sweep` and `sim merge`.
 //!
 //! Exit code 0: clean. 1: a property was violated. 2: invalid usage, a file that cannot be read or written, or a
-//! failure of the simulator itself. 3: clean, but the sweep missed its coverage minimums.
+//! failure of the simulator itself. 3: clean, but the sweep missed its coverage minimums or a probe.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -14,8 +14,9 @@ use quorate_sim::run::Stats;
 use super::progress::SweepProgress;
 use super::record::{SweepError, SweepRecord, merge};
 use super::shard::Shard;
-use super::summary::{by_class, stats_text, table};
+use super::summary::{by_class, sweep_text, table};
 use super::{SweepConfig, SweepSummary, run_sweep};
+use crate::probes;
 use crate::replay::describe;
 use crate::workload::{Preset, goals};
 
@@ -49,6 +50,9 @@ pub struct SweepArgs {
     /// Print the trace hash of every seed
     #[arg(long)]
     hashes: bool,
+    /// Print how many runs hit each probe, the rarest first
+    #[arg(long)]
+    probes: bool,
 }
 
 /// The arguments of `sim merge`.
@@ -120,6 +124,9 @@ fn run(args: &SweepArgs) -> Result<ExitCode, SweepError> {
         std::fs::write(path, record.to_json()).map_err(|e| file_error(path, e))?;
     }
     println!("{}", summary.stats_text());
+    if args.probes {
+        print!("{}", probes::table(&summary.stats));
+    }
     println!("{}", covered(&config, all, &summary));
     let failures = summary.failures.iter().filter_map(|r| Some((r.seed, r.violation.as_ref()?.property)));
     Ok(verdict(failures, (config.api, summary.seeds), &summary.stats, config.shard == Shard::ALL))
@@ -152,7 +159,7 @@ fn merge_files(args: &MergeArgs) -> Result<ExitCode, SweepError> {
     if let Some(path) = &args.output {
         std::fs::write(path, record.to_json()).map_err(|e| file_error(path, e))?;
     }
-    println!("{}", stats_text(record.seeds, &record.stats, record.core_ms as f64 / 1e3, 1));
+    println!("{}", sweep_text(record.seeds, &record.stats, Duration::from_millis(record.core_ms)));
     let ran: Vec<String> = record.ran.iter().map(ToString::to_string).collect();
     println!("ran: {}; hash {:016x}", ran.join(", "), record.hash);
     if merged.missing > 0 {
@@ -185,11 +192,32 @@ fn verdict<'a>(
         return ExitCode::SUCCESS;
     }
     // A preset leaves out most features on purpose.
-    let missing = if api == Preset::Mixed { missing(seeds, stats, &goals()) } else { Vec::new() };
+    let missing = if api == Preset::Mixed { coverage_gaps(seeds, stats) } else { Vec::new() };
     if !missing.is_empty() {
         println!("clean, but the sweep did not reach enough of these situations:\n{}", missing.join("\n"));
         return ExitCode::from(3);
     }
     println!("clean");
     ExitCode::SUCCESS
+}
+
+/// What a sweep of the mixed workload should have reached, and did not; one line each.
+fn coverage_gaps(seeds: u64, stats: &Stats) -> Vec<String> {
+    let mut gaps = missing(seeds, stats, &goals());
+    if seeds >= probes::SEEDS_MIN {
+        gaps.extend(probes::missed(stats).into_iter().map(|probe| format!("{probe}: no run hit this probe")));
+    }
+    gaps
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_long_sweep_must_hit_every_probe() {
+        let gap = format!("{}: no run hit this probe", probes::all()[0]);
+        assert!(coverage_gaps(probes::SEEDS_MIN, &Stats::default()).contains(&gap));
+        assert!(!coverage_gaps(probes::SEEDS_MIN - 1, &Stats::default()).contains(&gap));
+    }
 }

@@ -23,8 +23,9 @@ use quorate_sim::run::Stats;
 pub use command::{MergeArgs, SweepArgs, main, merge_main};
 pub use record::{MergedSweep, SeedFailure, SweepError, SweepRecord, merge};
 pub use shard::{SeedRange, Shard};
-pub use summary::{FailureClass, by_class, table};
+pub use summary::{FailureClass, by_class, stats_text, table};
 
+use crate::cpu_time::cpu_time;
 use crate::run::{Report, run};
 use crate::workload::Preset;
 
@@ -67,10 +68,8 @@ pub struct SweepSummary {
     pub failures: Vec<Report>,
     /// The summed statistics.
     pub stats: Stats,
-    /// Wall-clock time.
-    pub elapsed: Duration,
-    /// The number of threads.
-    pub jobs: u64,
+    /// The CPU time of the whole process during the sweep.
+    pub cpu: Duration,
 }
 
 /// Runs all seeds of a range on `jobs` threads, without stopping at a failure. Calls `each` with every finished run.
@@ -82,6 +81,7 @@ pub fn sweep(seeds: Range<u64>, jobs: u64, each: impl FnMut(&Report, u64)) -> Sw
 #[expect(clippy::disallowed_methods, reason = "a sweep is outside of every run: it may read the clock")]
 pub fn run_sweep(config: &SweepConfig, mut each: impl FnMut(&Report, u64)) -> SweepSummary {
     let started = Instant::now();
+    let cpu_before = cpu_time();
     let first = config.shard.first(config.seeds.start);
     let step = config.shard.of;
     let next = AtomicU64::new(0);
@@ -95,8 +95,7 @@ pub fn run_sweep(config: &SweepConfig, mut each: impl FnMut(&Report, u64)) -> Sw
         let seed = next.fetch_add(1, Ordering::AcqRel).checked_mul(step).and_then(|offset| first.checked_add(offset));
         seed.filter(|seed| *seed < config.seeds.end)
     };
-    let mut summary =
-        SweepSummary { api: config.api, jobs: config.jobs, end: config.seeds.start, ..SweepSummary::default() };
+    let mut summary = SweepSummary { api: config.api, end: config.seeds.start, ..SweepSummary::default() };
     std::thread::scope(|scope| {
         let (sender, reports) = mpsc::channel();
         for _ in 0..config.jobs.max(1) {
@@ -126,7 +125,7 @@ pub fn run_sweep(config: &SweepConfig, mut each: impl FnMut(&Report, u64)) -> Sw
         None if first >= config.seeds.end => config.seeds.end,
         None => config.seeds.start,
     };
-    summary.elapsed = started.elapsed();
+    summary.cpu = cpu_time() - cpu_before;
     summary
 }
 
@@ -143,7 +142,7 @@ impl SweepSummary {
 
     /// The statistics as text.
     pub fn stats_text(&self) -> String {
-        summary::stats_text(self.seeds, &self.stats, self.elapsed.as_secs_f64() * self.jobs as f64, self.jobs)
+        summary::sweep_text(self.seeds, &self.stats, self.cpu)
     }
 }
 

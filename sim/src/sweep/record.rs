@@ -55,7 +55,7 @@ pub struct SweepRecord {
     pub seeds: u64,
     /// A hash over the trace hashes of all seeds, independent of their order.
     pub hash: u64,
-    /// Elapsed milliseconds, multiplied by the number of threads.
+    /// The CPU time, in milliseconds.
     pub core_ms: u64,
     /// The summed statistics.
     pub stats: Stats,
@@ -90,7 +90,7 @@ impl SweepRecord {
             ran: Some(part).filter(|part| part.count() > 0).into_iter().collect(),
             seeds: summary.seeds,
             hash: summary.hashes.iter().map(mixed).fold(0, u64::wrapping_add),
-            core_ms: summary.elapsed.as_millis() as u64 * summary.jobs,
+            core_ms: summary.cpu.as_millis() as u64,
             stats: summary.stats.clone(),
             failures,
         }

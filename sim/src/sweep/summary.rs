@@ -1,9 +1,11 @@
 //! A sweep's result as text: the statistics, and the failures by property.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use quorate_sim::run::Stats;
 
+use crate::probes;
 use crate::replay::binary;
 use crate::workload::Preset;
 
@@ -51,20 +53,29 @@ pub fn table(classes: &[FailureClass], api: Preset) -> String {
     text
 }
 
-/// The statistics of a sweep as text. `core_s` is the elapsed seconds multiplied by the number of threads.
-pub(super) fn stats_text(seeds: u64, stats: &Stats, core_s: f64, jobs: u64) -> String {
-    let core_s = core_s.max(1e-9);
-    let simulated = stats.simulated_ns as f64 / 1e9;
+/// The rate and the statistics of a sweep as text.
+pub(super) fn sweep_text(seeds: u64, stats: &Stats, cpu: Duration) -> String {
+    let cpu_s = cpu.as_secs_f64().max(1e-9);
+    let simulated_s = stats.simulated_ns as f64 / 1e9;
+    format!(
+        "{seeds} seeds in {cpu_s:.1} s of CPU time: {:.1} seeds and {:.0} simulated s per CPU s\n{}",
+        seeds as f64 / cpu_s,
+        simulated_s / cpu_s,
+        stats_text(stats),
+    )
+}
+
+/// The statistics of one run or many as text, without the names of the probes.
+pub fn stats_text(stats: &Stats) -> String {
+    let probes = BTreeSet::from_iter(probes::all());
     let list = |counts: &BTreeMap<&str, u64>| {
-        counts.iter().map(|(what, n)| format!("{n} {what}")).collect::<Vec<_>>().join(", ")
+        let counts = counts.iter().filter(|(what, count)| **count > 0 && !probes.contains(*what));
+        counts.map(|(what, count)| format!("{count} {what}")).collect::<Vec<_>>().join(", ")
     };
     format!(
-        "{seeds} seeds in {:.1} s with {jobs} jobs: {:.1} seeds/s, {simulated:.0} simulated s, \
-         {:.0} simulated s per core s\noperations: {} acknowledged, {} unknown, {} not applied; {} restarts\nfaults: \
-         {}\nreached: {}\ndisks: {}\ncut: {}\nnetwork: {}",
-        core_s / jobs as f64,
-        seeds as f64 * jobs as f64 / core_s,
-        simulated / core_s,
+        "simulated: {:.1} s\noperations: {} acknowledged, {} unknown, {} not applied; {} restarts\nfaults: {}\n\
+         reached: {}\ndisks: {}\ncut: {}\nnetwork: {}\nprobes: {} of {} hit",
+        stats.simulated_ns as f64 / 1e9,
         stats.acknowledged,
         stats.unknown,
         stats.not_applied,
@@ -74,6 +85,8 @@ pub(super) fn stats_text(seeds: u64, stats: &Stats, core_s: f64, jobs: u64) -> S
         list(&stats.disk),
         list(&stats.points),
         list(&stats.net),
+        probes.len() - probes::missed(stats).len(),
+        probes.len(),
     )
 }
 
@@ -90,6 +103,13 @@ mod tests {
         assert_eq!(text.lines().count(), 4);
         let line = text.lines().nth(1).expect("b's");
         assert!(line.starts_with("b ") && line.contains("  1 9 ") && line.ends_with("-- explain 1"), "{line}");
+    }
+
+    #[test]
+    fn rate_is_in_cpu_time() {
+        let stats = Stats { simulated_ns: 600_000_000_000, ..Stats::default() };
+        let text = sweep_text(30, &stats, Duration::from_secs(10));
+        assert!(text.starts_with("30 seeds in 10.0 s of CPU time: 3.0 seeds and 60 simulated s per CPU s\n"), "{text}");
     }
 
     #[test]

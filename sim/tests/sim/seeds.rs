@@ -12,7 +12,7 @@ use std::process::{Command, Output};
 use quorate_check::history::Violation;
 use sim::replay::describe;
 use sim::run::{record, run};
-use sim::sweep::sweep;
+use sim::sweep::{stats_text, sweep};
 use sim::workload::Preset;
 
 /// How many seeds run a second time, unless `SIM_BINARY` is set: then all do.
@@ -30,7 +30,7 @@ fn sim(args: &[&str]) -> Output {
 fn replay(seed: u64) {
     let plan = Preset::Mixed.draw(seed);
     let report = run(&plan, 200);
-    println!("{plan}{}\n{:#?}", report.tail.join("\n"), report.stats);
+    println!("{plan}{}\n{}", report.tail.join("\n"), stats_text(&report.stats));
     assert!(report.violation.is_none(), "{}", describe(&report));
 }
 

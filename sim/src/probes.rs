@@ -1,0 +1,57 @@
+//! The [probes](quorate_core::tuning) that a long sweep must hit.
+//!
+//! A count that a sweep reaches only a few times would miss any minimum now and then. So a rare situation has no
+//! minimum: it must occur once, in a sweep that is long enough to make that certain.
+
+use std::collections::BTreeSet;
+
+use quorate_sim::run::Stats;
+
+use crate::knobs;
+
+/// A sweep of this many seeds must hit every probe.
+pub const SEEDS_MIN: u64 = 20_000;
+
+/// The names in the calls of `probe!`, one on each line, from `build.rs`.
+const MARKED: &str = include_str!(concat!(env!("OUT_DIR"), "/probes.txt"));
+
+/// The marked branches, and both sides of every knob.
+pub fn all() -> Vec<&'static str> {
+    MARKED.lines().chain(knobs::all().into_iter().flat_map(|knob| knob.probes)).collect()
+}
+
+/// The probes that no run has hit.
+pub fn missed(stats: &Stats) -> Vec<&'static str> {
+    let hit: BTreeSet<_> = stats.reached.iter().filter(|(_, runs)| **runs > 0).map(|(name, _)| *name).collect();
+    all().into_iter().filter(|probe| !hit.contains(probe)).collect()
+}
+
+/// How many runs have hit each probe, the rarest first.
+pub fn table(stats: &Stats) -> String {
+    let mut rows: Vec<_> = all().into_iter().map(|probe| (stats.reached.get(probe).unwrap_or(&0), probe)).collect();
+    rows.sort_unstable();
+    rows.into_iter().map(|(runs, probe)| format!("{runs:>7}  {probe}\n")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_of_probes_are_unique() {
+        let mut seen = BTreeSet::new();
+        let repeated: Vec<_> = all().into_iter().filter(|probe| !seen.insert(*probe)).collect();
+        assert!(repeated.is_empty(), "one hit would count for several branches: {repeated:?}");
+    }
+
+    #[test]
+    fn probe_without_a_hit_is_missed() {
+        let marked = MARKED.lines().next().expect("the production code has probes");
+        let [_, beyond] = knobs::all()[0].probes;
+        let mut stats = Stats { reached: all().into_iter().map(|probe| (probe, 1)).collect(), ..Stats::default() };
+        assert!(missed(&stats).is_empty());
+        stats.reached.remove(marked);
+        stats.reached.insert(beyond, 0);
+        assert_eq!(missed(&stats), [marked, beyond]);
+    }
+}
