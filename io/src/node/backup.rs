@@ -41,11 +41,8 @@ use crate::request::{Consistency, ReadError};
 use crate::reserve::replace_file_reserved;
 use crate::snapshot::{ChunkReader, ReceivedSnapshot, SnapshotParts, SnapshotReceiver};
 use crate::store::StoreError;
+use crate::tuning::node::DURABLE_WAIT;
 
-/// How long a backup waits for its state to become durable.
-const DURABLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a backup waits for space on a full disk.
-const DISK_FULL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between snapshot requests while the durable state is too old.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -84,10 +81,10 @@ impl<P: Platform> Node<P> {
                 return Ok(state);
             }
             let waited = started.elapsed();
-            if self.disk_full() && waited >= DISK_FULL_TIMEOUT {
+            if self.disk_full() && DURABLE_WAIT.disk_full_timeout.is_reached_by(waited) {
                 return Err(ReadError(Reason::DiskFull(self.inner.ctx.display_name(self.node_id()))));
             }
-            if waited >= DURABLE_TIMEOUT {
+            if DURABLE_WAIT.timeout.is_reached_by(waited) {
                 return Err(ReadError(Reason::Timeout));
             }
             self.inner.ctx.consensus.trigger_snapshot().await.map_err(|_| ReadError(Reason::Stopping))?;

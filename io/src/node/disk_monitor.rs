@@ -11,10 +11,9 @@ use super::lifecycle::log_failure;
 use crate::node::StopError;
 use crate::platform::{AsyncRuntime, DynDisk, Runtime};
 use crate::sync::lock;
+use crate::tuning::node::LEADERSHIP;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A disk is stalled if an entry is still unflushed after this many polls.
-const STALL_POLLS: u32 = 3;
 
 impl NodeInner {
     /// Transfers leadership while the disk is stalled. A leader needs no disk to send heartbeats or to commit what
@@ -26,7 +25,7 @@ impl NodeInner {
             Runtime::sleep(POLL_INTERVAL).await;
             let before = std::mem::replace(&mut first, self.ctx.log.first_unflushed());
             polls = if first.is_some() && first == before { polls + 1 } else { 0 };
-            if polls >= STALL_POLLS && !self.life.is_stopping() {
+            if LEADERSHIP.stall_polls.is_reached_by(polls) && !self.life.is_stopping() {
                 tracing::warn!(seconds = polls, "the disk of this node hangs: an entry of the log waits to be written");
                 self.leaders.step_down().await;
             }

@@ -16,11 +16,8 @@ use super::tracker::missing::call_reason;
 use crate::platform::{AsyncRuntime, Runtime};
 use crate::sync::lock;
 use crate::transport::PeerTarget;
+use crate::tuning::node::FANOUT_HANDLERS;
 
-/// The limit on concurrent queries per topic.
-const IN_FLIGHT_MAX: usize = 64;
-/// A slower handler is cancelled, because the sender has timed out.
-const HANDLER_TIMEOUT: Duration = Duration::from_secs(10);
 const TIMED_OUT: &str = "its handler timed out";
 
 /// Why a member returned no result for a fanout query.
@@ -69,11 +66,13 @@ impl Fanout {
         let handler = lock(&self.handlers).get(&topic).cloned();
         let handler = handler.ok_or("it is starting, or its version does not know this query")?;
         // The map holds one reference, and so does each query in flight.
-        if Arc::strong_count(&handler) > IN_FLIGHT_MAX + 1 {
+        if FANOUT_HANDLERS.in_flight_max.is_exceeded_by(Arc::strong_count(&handler) - 1) {
             return Err("it has too many queries in flight".to_owned());
         }
         let handled = self.ctx.platform.on_host(async move { handler(body).await });
-        let response = Runtime::timeout(HANDLER_TIMEOUT, handled).await.map_err(|_| TIMED_OUT)?;
+        let response = Runtime::timeout(FANOUT_HANDLERS.timeout.get(), handled).await;
+        FANOUT_HANDLERS.timeout.record(response.is_err());
+        let response = response.map_err(|_| TIMED_OUT)?;
         let response = response.ok_or("its handler failed")??;
         check_length("response", &response, REPLY_BYTES_MAX).map(|()| response)
     }

@@ -20,7 +20,7 @@ use quorate_core::wire::{
     RejectCode, Request, Response, ResponseEnvelope, SnapshotMeta, SnapshotPart, TransferLeader, VoteRequest,
     WriteError,
 };
-use quorate_core::{ClusterId, LogId, NodeId, Vote};
+use quorate_core::{ClusterId, LogId, NodeId, Vote, probe};
 
 use super::context::{invalid, not_ready};
 use super::inner::NodeInner;
@@ -86,6 +86,7 @@ impl PeerHandler {
             self.node.ctx.identity.known().record_promise(from.node_id, promises);
         }
         if !self.may_vote() {
+            probe!("leadership: a node refuses to vote so soon after its start");
             return Err(not_ready("no votes so soon after the start"));
         }
         if request.leadership_transfer {
@@ -267,6 +268,7 @@ impl PeerService for PeerHandler {
         // the entries after it.
         let has_it = || consensus.has_vote(&vote) && last.is_none_or(|last| log.contains(last));
         let response = if has_it() {
+            probe!("peers: a follower already has the snapshot that it is offered");
             vote
         } else {
             let snapshot = self.receive(from.node_id, &meta, &mut parts).await?;

@@ -4,28 +4,23 @@
 //! it serves. Consensus runs on its own thread, and would start a round with the first request (design: PostgreSQL's
 //! `commit_delay` and `commit_siblings`).
 
-use std::time::Duration;
-
 use crate::platform::{AsyncRuntime, DynPlatform, Runtime};
-
-/// A round waits only if at least this many requests were concurrent. So the requests of a single client do not wait.
-pub(super) const SIBLINGS_MIN: usize = 2;
-/// A round with this many requests stops waiting.
-pub(super) const FULL_LEN: usize = 256;
-/// The maximum delay of a round, even if the host's runtime is blocked.
-const DELAY_MAX: Duration = Duration::from_millis(2);
+use crate::tuning::node::ROUNDS;
 
 /// Yields to the host's tasks for as long as they add requests. `len` returns the number of requests so far.
 pub(super) async fn wait_for_siblings(platform: &DynPlatform, len: impl Fn() -> usize + Send + 'static) {
     let yield_while_growing = async move {
         let mut before = 0;
-        while let now @ ..FULL_LEN = len()
-            && now > before
-        {
+        loop {
+            let now = len();
+            if ROUNDS.full_len.is_reached_by(now) || now <= before {
+                return;
+            }
             before = now;
             Runtime::yield_now().await;
         }
     };
     // The round starts whatever the result.
-    let _ = Runtime::timeout(DELAY_MAX, platform.on_host(yield_while_growing)).await;
+    let gathered = Runtime::timeout(ROUNDS.siblings_delay_max.get(), platform.on_host(yield_while_growing)).await;
+    ROUNDS.siblings_delay_max.record(gathered.is_err());
 }

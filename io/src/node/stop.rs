@@ -2,20 +2,18 @@
 //!
 //! | step | takes at most |
 //! |---|---|
-//! | writes in flight drain | `DRAIN_TIMEOUT` in [`writes`](super::writes) |
-//! | a leader transfers leadership | [`TRANSFER_TIMEOUT`] for the permit, and again for the transfer |
-//! | a node that a peer has rejected sends its last ping | [`SHUTDOWN_TIMEOUT`] |
+//! | writes in flight drain | `STOP.drain_timeout` |
+//! | a leader transfers leadership | `LEADERSHIP.transfer_timeout` for the permit, and again for the transfer |
+//! | a node that a peer has rejected sends its last ping | `STOP.step_timeout` |
 //! | tasks and connections end | |
-//! | consensus stops, then the log, then the store | [`SHUTDOWN_TIMEOUT`] each |
+//! | consensus stops, then the log, then the store | `STOP.step_timeout` each |
 //! | the directory is unlocked, if no write is pending | |
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
 use super::inner::NodeInner;
-use super::leadership::TRANSFER_TIMEOUT;
 use super::lifecycle::log_failure;
 use super::{Node, StopError};
 use crate::disk::jobs::Jobs;
@@ -23,9 +21,7 @@ use crate::platform::{AsyncRuntime, Platform, Runtime, Select2};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
 use crate::sync::lock;
-
-/// How long consensus, the log and the store may each take to stop.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::tuning::node::{LEADERSHIP, STOP};
 
 impl<P: Platform> Node<P> {
     /// Transfers leadership, if this node leads and another voter is available, and continues as a follower. For a
@@ -41,7 +37,7 @@ impl<P: Platform> Node<P> {
     /// ```
     pub async fn resign(&self) {
         if self.inner.life.failure().is_none() && self.inner.ctx.is_leader() {
-            let _ = Runtime::timeout(TRANSFER_TIMEOUT / 4, self.inner.writes.idle()).await;
+            let _ = Runtime::timeout(LEADERSHIP.transfer_timeout.get() / 4, self.inner.writes.idle()).await;
             self.inner.leaders.resign(|_, peer, _| peer.reachable).await;
         }
     }
@@ -108,16 +104,18 @@ impl NodeInner {
             writes.drain().await;
             leaders.resign(|_, _, _| true).await;
         }
+        let timeout = STOP.step_timeout.get();
         // A peer may also have rejected this node during the drain.
-        let _ = Runtime::timeout(SHUTDOWN_TIMEOUT, life.wait_for_last_ping()).await;
+        let _ = Runtime::timeout(timeout, life.wait_for_last_ping()).await;
         life.end_tasks();
         if let Some(server) = lock(&ctx.server).take() {
             server.shutdown();
         }
         ctx.transport.shutdown();
-        let _ = Runtime::timeout(SHUTDOWN_TIMEOUT, ctx.consensus.shutdown()).await;
-        let closed = Runtime::timeout(SHUTDOWN_TIMEOUT, ctx.log.close()).await;
-        let idle = Runtime::timeout(SHUTDOWN_TIMEOUT, close_storage(&ctx.log, &ctx.store, ctx.dir.jobs.as_ref())).await;
+        let _ = Runtime::timeout(timeout, ctx.consensus.shutdown()).await;
+        let closed = Runtime::timeout(timeout, ctx.log.close()).await;
+        let idle = Runtime::timeout(timeout, close_storage(&ctx.log, &ctx.store, ctx.dir.jobs.as_ref())).await;
+        STOP.step_timeout.record(closed.is_err() || idle.is_err());
         if idle.is_ok() {
             // Otherwise a write may still be pending, and the directory must stay locked.
             drop(lock(&ctx.dir.lock).take());

@@ -10,7 +10,7 @@ use futures_channel::oneshot;
 use futures_util::Stream;
 use openraft_rt::{AsyncRuntime, Instant};
 use quorate_core::wire::{AppendRequest, PullProgress, Purpose, Request, Response, ResponseEnvelope};
-use quorate_core::{LogId, NodeId};
+use quorate_core::{LogId, NodeId, probe};
 use rand::Rng;
 
 use super::append::AppendStream;
@@ -24,6 +24,7 @@ use super::{CallError, NotSentReason};
 use crate::platform::net::Net;
 use crate::platform::{DynPlatform, Moment, Runtime};
 use crate::sync::lock;
+use crate::tuning::node::PEERS;
 
 /// A peer to reach, and its addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,9 +50,6 @@ struct AddressHints {
     /// Addresses to try for any peer.
     anywhere: Vec<String>,
 }
-
-/// How many addresses are remembered per peer.
-const HINTS_MAX: usize = 8;
 
 /// Sends requests and streams to peers. Clones share the connections; dropping the last clone closes them.
 #[derive(Clone)]
@@ -134,7 +132,9 @@ impl PeerClient {
         let known = node.map_or(&mut hints.anywhere, |node| hints.by_node.entry(node).or_default());
         let mut merged = addrs.to_vec();
         merged.extend(known.drain(..).filter(|addr| !addrs.contains(addr)));
-        merged.truncate(HINTS_MAX.max(addrs.len()));
+        let kept = PEERS.hints_max.get().max(addrs.len());
+        PEERS.hints_max.record(merged.len() > kept);
+        merged.truncate(kept);
         *known = merged;
     }
 
@@ -331,12 +331,14 @@ impl PeerClient {
                 if connection.local_cluster == self.identity().cluster() && is_current {
                     return Ok(connection.clone());
                 }
+                probe!("transport: a connection is replaced because its handshake is out of date");
                 // The peer authorizes requests by the handshake, so a new handshake is needed.
                 connection.close("the handshake is out of date");
             }
             let (sender, receiver) = oneshot::channel();
             match &mut state.phase {
                 DialState::Backoff(until, e) if Moment::now() < *until => {
+                    probe!("transport: a call fails during the backoff after a dial");
                     return Err(CallError::NotSent(e.clone()));
                 }
                 DialState::Dialling(waiters) => {
@@ -425,6 +427,7 @@ impl PeerSlot {
             }
             Err(e) => {
                 let doubled = config.backoff_min_ms.saturating_mul(1 << state.failures.min(20));
+                probe!("transport: the dial backoff reaches its maximum", doubled >= config.backoff_max_ms);
                 let delay_us = 1000 * doubled.min(config.backoff_max_ms);
                 let jitter_us = Runtime::thread_rng().next_u64() % (delay_us / 2 + 1);
                 let until = Moment::now() + Duration::from_micros(delay_us - jitter_us);

@@ -8,10 +8,10 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_channel::oneshot;
 use openraft_rt::{AsyncRuntime, Select2};
-use quorate_core::ClusterId;
 use quorate_core::wire::{
     FRAME_BYTES_MAX, Frame, FrameError, FrameKind, Request, ResponseEnvelope, SnapshotReply, decode_frame, encode_frame,
 };
+use quorate_core::{ClusterId, probe};
 
 use super::cert_binding::PeerIdentity;
 use super::config::{TransportConfig, ms};
@@ -22,6 +22,7 @@ use super::{CallError, NotSentReason, UnknownReason};
 use crate::platform::Runtime;
 use crate::platform::net::{ReadHalf, WriteHalf};
 use crate::sync::lock;
+use crate::tuning::node::FRAMES;
 
 /// The largest response that this node accepts.
 const RESPONSE_BYTES_MAX: usize = 1 << 30;
@@ -231,6 +232,7 @@ impl PeerConnection {
             FrameKind::StreamReply => {
                 let Some(stream) = lock(&self.table).streams.get(&frame.id).cloned() else { return Ok(()) };
                 if SnapshotReply::is_working(frame.what) {
+                    probe!("transport: the receiver of a snapshot sends a keepalive");
                     // Keepalives are unsolicited and also arrive while the consumer is busy; one in the queue suffices.
                     let _ = stream.push_if_empty((frame.what, frame.payload), 0);
                     return Ok(());
@@ -261,6 +263,7 @@ impl PeerConnection {
             }
             silence = if self.has_received.swap(false, Ordering::Relaxed) { Duration::ZERO } else { silence + ping };
             if silence >= silence_max {
+                probe!("transport: the dialling side closes a silent connection");
                 return self.close("the peer is silent");
             }
             if !self.has_sent.swap(false, Ordering::Relaxed) || !silence.is_zero() {
@@ -357,8 +360,7 @@ pub(super) async fn write_frames(outbox: &Outbox, closed: &Latch, mut write: imp
 
 /// Joins adjacent small pieces, so that many small frames become one write.
 fn coalesce(frames: VecDeque<(Vec<Bytes>, usize)>) -> Vec<Bytes> {
-    const JOIN_BYTES_MAX: usize = 4096;
-    let is_small = |part: &Bytes| part.len() < JOIN_BYTES_MAX;
+    let is_small = |part: &Bytes| !FRAMES.join_bytes_max.is_reached_by(part.len());
     let small = frames.iter().flat_map(|(frame, _)| frame).filter(|part| is_small(part));
     let mut joined = BytesMut::with_capacity(small.map(Bytes::len).sum());
     let mut parts = Vec::new();

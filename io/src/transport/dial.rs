@@ -10,6 +10,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use openraft_rt::{AsyncRuntime, Select3};
+use quorate_core::probe;
 use quorate_core::wire::{HandshakeError, Purpose, RejectCode};
 
 use super::config::{TransportConfig, ms};
@@ -18,9 +19,7 @@ use super::resolver::Resolver;
 use super::{NotSentReason, PeerTarget};
 use crate::platform::net::Net;
 use crate::platform::{DynNet, Runtime};
-
-/// After this long without a result the next address is tried, too (RFC 8305 §5).
-const STAGGER_MS: u64 = 250;
+use crate::tuning::node::DIAL;
 
 /// The shared state for dialling.
 pub(super) struct Dialler {
@@ -84,9 +83,12 @@ impl Dialler {
             if attempts.is_empty() && lookups.is_empty() {
                 return Err(failed.into_error());
             }
-            let wait_ms = if attempts.is_empty() { self.config.connect_ms } else { STAGGER_MS };
-            match Runtime::select3(next(&mut attempts), next(&mut lookups), Runtime::sleep(ms(wait_ms))).await {
-                Select3::First((addr, Ok(dialled))) => return Ok((addr, dialled)),
+            let wait = if attempts.is_empty() { ms(self.config.connect_ms) } else { DIAL.stagger.get() };
+            match Runtime::select3(next(&mut attempts), next(&mut lookups), Runtime::sleep(wait)).await {
+                Select3::First((addr, Ok(dialled))) => {
+                    DIAL.stagger.record(false);
+                    return Ok((addr, dialled));
+                }
                 Select3::First((addr, Err(error))) => {
                     tracing::debug!(addr, %error, "dial failed");
                     if is_final(&error, to) {
@@ -99,11 +101,15 @@ impl Dialler {
                 Select3::Second((name, Ok(found))) => waiting.add(name, found, avoided),
                 Select3::Second((_, Err(why))) => failed.record(NotSentReason::Unreachable(why)),
                 Select3::Third(()) if attempts.is_empty() => {
+                    probe!("transport: a dial gives up on a pending DNS lookup");
                     let why = format!("{}: the DNS lookup is still in progress", to.addrs.join(", "));
                     failed.record(NotSentReason::Unreachable(why));
                     return Err(failed.into_error());
                 }
-                Select3::Third(()) => is_due = true,
+                Select3::Third(()) => {
+                    DIAL.stagger.record(true);
+                    is_due = true;
+                }
             }
         }
     }

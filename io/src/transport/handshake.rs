@@ -11,7 +11,7 @@ use quorate_core::wire::{
     DialTarget, Frame, FrameError, FrameKind, HANDSHAKE_BYTES_MAX, HandshakeError, Hello, PROTOCOL_VERSION, Purpose,
     RejectCode, Welcome, decode_frame, encode_frame,
 };
-use quorate_core::{ClusterId, LogId, NodeId};
+use quorate_core::{ClusterId, LogId, NodeId, probe};
 
 use super::NotSentReason;
 use super::cert_binding::{CertBindings, PeerIdentity};
@@ -195,6 +195,7 @@ pub(super) async fn handshake(
     let unreachable = |e: &dyn std::fmt::Display| NotSentReason::Unreachable(format!("{addr}: {e}"));
     let (read, write) = Runtime::timeout(ms(config.connect_ms), net.connect(addr))
         .await
+        .inspect_err(|_| probe!("transport: a connect times out"))
         .map_err(|_| unreachable(&"timeout while connecting"))?
         .map_err(|e| unreachable(&e))?;
     let local = identity.get();
@@ -220,6 +221,7 @@ pub(super) async fn handshake(
     };
     let (read, write, frame, buf) = Runtime::timeout(ms(config.handshake_ms), exchange)
         .await
+        .inspect_err(|_| probe!("transport: a handshake times out"))
         .map_err(|_| unreachable(&"timeout in the handshake"))?
         .map_err(|e| match e.kind() {
             io::ErrorKind::PermissionDenied => NotSentReason::AuthFailed(format!("{host}: {e}")),

@@ -9,9 +9,7 @@ use quorate_core::process::{Process, Promises};
 use quorate_core::wire::{HandshakeError, RejectCode};
 
 use crate::sync::lock;
-
-/// Beyond this number, peers are remembered only if they are connected or have made promises.
-const PEERS_MAX: usize = 1000;
+use crate::tuning::node::PEERS;
 
 /// What this process knows about its peers. Clones share it.
 #[derive(Clone, Default)]
@@ -55,7 +53,7 @@ impl KnownPeers {
             return Ok(PresenceGuard(Arc::default()));
         }
         let mut peers = lock(&self.0);
-        if peers.len() >= PEERS_MAX && !peers.contains_key(&id) {
+        if !peers.contains_key(&id) && PEERS.known_max.is_reached_by(peers.len()) {
             peers.retain(|_, peer| Arc::strong_count(&peer.presence) > 1 || peer.known.promises.term > 0);
         }
         let peer = peers.entry(id).or_insert_with(|| {
@@ -179,7 +177,7 @@ mod tests {
         for id in 1..5_000 {
             drop(known.admit(NodeId(id), &start(1, 1)).expect("no process is known"));
         }
-        assert!(lock(&known.0).len() <= PEERS_MAX + 1);
+        assert!(lock(&known.0).len() <= PEERS.known_max.get() + 1);
         assert!(lock(&known.0).contains_key(&NodeId(0)));
         drop(held);
     }

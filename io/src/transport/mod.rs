@@ -73,6 +73,11 @@ impl CallError {
         self.handshake_error().is_some_and(|error| error.code == RejectCode::Removed)
     }
 
+    /// Whether the caller's timeout expired, before or after the request was sent.
+    pub(crate) fn is_timeout(&self) -> bool {
+        matches!(self, Self::NotSent(NotSentReason::Timeout) | Self::Unknown(UnknownReason::Timeout))
+    }
+
     /// Whether the peer is reachable, but one side rejects the other.
     pub(crate) fn is_rejection(&self) -> bool {
         matches!(self, Self::NotSent(NotSentReason::Rejected(_) | NotSentReason::AuthFailed(_)))

@@ -7,22 +7,20 @@ use std::sync::{Arc, Mutex};
 
 use futures_channel::oneshot;
 use openraft_rt::{AsyncRuntime, Instant};
+use quorate_core::probe;
 
 use super::config::ms;
 use crate::platform::net::Net;
 use crate::platform::{DynPlatform, Moment, Runtime};
 use crate::sync::lock;
+use crate::tuning::node::DIAL;
 
-/// How long a lookup may take before the cached result is used.
-const FRESH_WITHIN_MS: u64 = 100;
 /// Callers share a lookup that is younger than this.
 const SHARED_FOR_MS: u64 = 250;
 /// The limit on concurrent lookups of one name. In production each has a thread.
 const IN_FLIGHT_MAX: usize = 20;
 /// The timeout of a lookup. The operating system's is 5 s, several times per name server.
 const LOOKUP_TIMEOUT_MS: u64 = 60_000;
-/// The capacity of the cache.
-const NAMES_MAX: usize = 1000;
 
 /// The resolved addresses, or why the lookup failed.
 type LookupResult = Result<Vec<String>, String>;
@@ -63,7 +61,9 @@ impl Resolver {
         let cached = self.cached(addr);
         let fresh = self.subscribe(addr);
         let Some(cached) = cached else { return self.wait_for(addr, fresh).await };
-        match Runtime::timeout(ms(FRESH_WITHIN_MS), fresh).await {
+        let fresh = Runtime::timeout(DIAL.fresh_within.get(), fresh).await;
+        DIAL.fresh_within.record(fresh.is_err());
+        match fresh {
             Ok(Ok(Ok(fresh))) => Ok(fresh),
             // A name may also be missing while its node is not ready.
             _ => Ok(cached),
@@ -78,7 +78,7 @@ impl Resolver {
     /// Waits for a result, starting further lookups meanwhile.
     async fn wait_for(&self, addr: &str, mut fresh: oneshot::Receiver<LookupResult>) -> LookupResult {
         loop {
-            match Runtime::timeout(ms(FRESH_WITHIN_MS), &mut fresh).await {
+            match Runtime::timeout(DIAL.fresh_within.get(), &mut fresh).await {
                 Ok(found) => return found.unwrap_or_else(|_| Err("the DNS lookup was cancelled".to_owned())),
                 Err(_) => self.start_lookup(addr),
             }
@@ -90,7 +90,7 @@ impl Resolver {
         let (sender, receiver) = oneshot::channel();
         {
             let mut names = lock(&self.0.names);
-            if names.len() >= NAMES_MAX && !names.contains_key(addr) {
+            if !names.contains_key(addr) && DIAL.names_max.is_reached_by(names.len()) {
                 names.retain(|_, name| !name.in_flight.is_empty() || !name.waiting.is_empty());
             }
             let waiting = &mut names.entry(addr.to_owned()).or_default().waiting;
@@ -132,6 +132,7 @@ impl Resolver {
         let Some(name) = names.get_mut(addr) else { return };
         name.in_flight.retain(|other| *other != started);
         if name.cached_at > Some(started) {
+            probe!("transport: a DNS lookup ends after a later one has succeeded");
             return;
         }
         if let Ok(found) = found {

@@ -15,7 +15,7 @@ use quorate_core::wire::{
     PullRequest, PulledPart, Reason, RejectCode, Request, Response, ResponseEnvelope, SnapshotMeta, SnapshotPart,
     SnapshotReply, Welcome, WriteError, decode_frame, encode_frame,
 };
-use quorate_core::{ClusterId, LogId, NodeId, Vote};
+use quorate_core::{ClusterId, LogId, NodeId, Vote, probe};
 
 use super::cert_binding::PeerIdentity;
 use super::config::{TransportConfig, ms};
@@ -27,11 +27,8 @@ use super::queue::{BoundedQueue, Latch, PushError, detach};
 use crate::platform::net::{Listener, Net, PeerCredential, ReadHalf, WriteHalf};
 use crate::platform::{DynListener, DynNet, DynPlatform, DynRead, DynWrite, Moment, Runtime};
 use crate::sync::lock;
+use crate::tuning::node::FRAMES;
 
-/// Larger payloads are not copied out of the receive buffer, which is not much larger than they are.
-const SMALL_BYTES_MAX: usize = 16 << 10;
-/// A larger response is sent in parts, because heartbeats share its connection.
-const PART_BYTES_MAX: usize = 1 << 20;
 /// The polling interval while a part is being sent.
 const BETWEEN_PARTS: Duration = Duration::from_millis(1);
 
@@ -412,9 +409,10 @@ impl InboundConnection {
     async fn respond_in_parts(&self, id: u64, response: &ResponseEnvelope) {
         let (what, mut payload) = response.encode();
         let mut left: usize = payload.iter().map(Bytes::len).sum();
-        while left > PART_BYTES_MAX {
-            let part = take_front(&mut payload, PART_BYTES_MAX);
-            left -= PART_BYTES_MAX;
+        let part_bytes = FRAMES.part_bytes_max.get();
+        while FRAMES.part_bytes_max.is_exceeded_by(left) {
+            let part = take_front(&mut payload, part_bytes);
+            left -= part_bytes;
             self.push(small_frame(FrameKind::ResponsePart, what, id, part));
             while !self.outbox.is_empty() && !self.closed.is_set() {
                 Runtime::sleep(BETWEEN_PARTS).await;
@@ -455,7 +453,7 @@ fn take_front(payload: &mut Vec<Bytes>, bytes: usize) -> Vec<Bytes> {
 /// Copies a small payload. A command in it may live long, and must not retain the whole receive buffer, which
 /// heartbeats fill between two writes.
 fn copy_if_small(payload: Bytes) -> Bytes {
-    if payload.len() <= SMALL_BYTES_MAX { Bytes::copy_from_slice(&payload) } else { payload }
+    if FRAMES.small_bytes_max.is_exceeded_by(payload.len()) { payload } else { Bytes::copy_from_slice(&payload) }
 }
 
 /// Dispatches the requests and streams of one connection to the service.
@@ -478,7 +476,10 @@ impl<S: PeerService> Dispatcher<S> {
                 Select2::Second(Ok(Ok(0))) => return Err("closed by the peer".to_owned()),
                 Select2::Second(Ok(Ok(_))) => {}
                 Select2::Second(Ok(Err(e))) => return Err(e.to_string()),
-                Select2::Second(Err(_)) => return Err("the peer is silent".to_owned()),
+                Select2::Second(Err(_)) => {
+                    probe!("transport: the accepting side closes an idle connection");
+                    return Err("the peer is silent".to_owned());
+                }
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use openraft_rt::AsyncRuntime;
 use quorate_core::wire::{PullProgress, PullRequest, PulledPart, SnapshotPart, SnapshotReply, WriteError};
-use quorate_core::{LogId, Vote};
+use quorate_core::{LogId, Vote, probe};
 
 use super::config::{TransportConfig, ms};
 use super::connection::OutboundStream;
@@ -42,6 +42,7 @@ impl SnapshotStream {
     /// The peer timed out, or the connection broke.
     pub(crate) async fn send(&mut self, part: &SnapshotPart) -> Result<Option<SnapshotReply>, CallError> {
         while self.unacknowledged >= self.config.chunks_max {
+            probe!("transport: the window of snapshot chunks is full");
             match self.reply().await? {
                 SnapshotReply::Taken => {}
                 last => return Ok(Some(last)),

@@ -16,7 +16,7 @@ use quorate_core::bootstrap::{
 };
 use quorate_core::log::format::LogIdentity;
 use quorate_core::wire::{MemberAction, MemberDone, MemberErrorKind, Reason, Request, Response, WriteError};
-use quorate_core::{ClusterId, LogId};
+use quorate_core::{ClusterId, LogId, probe};
 use tracing::Level;
 
 use super::bootstrap::{read_bootstrap, read_record};
@@ -29,11 +29,10 @@ use crate::platform::{AsyncRuntime, Runtime};
 use crate::reserve::Reserve;
 use crate::sync::lock;
 use crate::transport::PeerTarget;
+use crate::tuning::node::FORMATION;
 
 /// The interval between rounds of join requests.
 pub(crate) const JOIN_INTERVAL: Duration = Duration::from_millis(300);
-/// How long a node waits for its admission to become durable before it tells the leader to retry.
-const PERSIST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The records in a data directory that identify the node's cluster.
 #[derive(Default)]
@@ -117,6 +116,7 @@ impl ClusterFormation {
                     return false;
                 }
                 JoinOutcome::Rejected(text) => {
+                    probe!("cluster: a request to join is rejected permanently");
                     let error = match bootstrapped.cloned() {
                         Some((peer, cluster)) => BootstrapError::AlreadyBootstrapped { peer, cluster },
                         None => BootstrapError::NotAdmitted(text),
@@ -204,7 +204,8 @@ impl ClusterFormation {
             }
         };
         // After a timeout the leader repeats its notification.
-        let _ = Runtime::timeout(PERSIST_TIMEOUT, persisted).await;
+        let persisted = Runtime::timeout(FORMATION.persist_timeout.get(), persisted).await;
+        FORMATION.persist_timeout.record(persisted.is_err());
     }
 }
 

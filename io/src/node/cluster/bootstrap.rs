@@ -8,13 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message;
-use quorate_core::ClusterId;
 use quorate_core::bootstrap::{
     Announcement, Bootstrap, BootstrapError, BootstrapRecord, CopyAnnouncement, Decision, DigestAt, FILE_NAME,
     FORMER_FILE_NAME, LeaderAnnouncement, PROMISE_FILE_NAME, RecordFileError,
 };
 use quorate_core::disk::Disk;
 use quorate_core::wire::RejectCode;
+use quorate_core::{ClusterId, probe};
 use tracing::Level;
 
 use super::ClusterFormation;
@@ -27,13 +27,11 @@ use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::reserve::{Reserve, replace_file_reserved};
 use crate::sync::lock;
 use crate::transport::{PeerIdentity, PeerTarget};
+use crate::tuning::node::FORMATION;
 
 /// The pause between polling rounds: minimal while all peers respond, with exponential backoff otherwise.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// How often the first initial member checks that the others can vote, before it falls back on election timeouts.
-const POLLS_MAX: u32 = 20;
-const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Reads a record from the data directory, and rewrites it unchanged: if an earlier process failed to sync the file,
 /// the content may be only in the page cache.
@@ -157,6 +155,7 @@ impl ClusterFormation {
                     }
                 }
                 Decision::Join { peer, cluster } => {
+                    probe!("cluster: an initial member joins because its peers have a cluster");
                     tracing::info!(peer, %cluster, "a listed peer belongs to a cluster: asking to be admitted there");
                     self.await_admission();
                     return self.join(self.ctx.config.listed_peers().collect(), Some((peer, cluster))).await;
@@ -211,11 +210,13 @@ impl ClusterFormation {
             return;
         }
         let own = &self.own_announcement();
-        for _ in 0..POLLS_MAX {
+        let mut polls = 0;
+        while !FORMATION.polls_max.is_reached_by(polls) {
+            polls += 1;
             let others = initial_members.iter().filter(|(id, _)| **id != self.ctx.node_id());
             let can_vote = join_all(others.map(|(id, initial_member)| async move {
                 let target = PeerTarget { node: Some(*id), addrs: initial_member.peer_addrs.clone() };
-                let response = self.ctx.ping(&target, own.clone(), RPC_TIMEOUT).await;
+                let response = self.ctx.ping(&target, own.clone(), FORMATION.rpc_timeout.get()).await;
                 response.is_ok_and(|announcement| announcement.cluster == record.cluster_id().0)
             }));
             let all_can = can_vote.await.into_iter().all(|can| can);
@@ -235,7 +236,10 @@ impl ClusterFormation {
         let own = &Bytes::from(bootstrap.announcement().encode_to_vec());
         let peers: Vec<_> = bootstrap.peers().map(|(name, addrs)| (name.clone(), addrs.clone())).collect();
         let calls = peers.iter().map(|(_, addrs)| async move {
-            self.ctx.ping_with_copy(&PeerTarget { node: None, addrs: addrs.clone() }, own.clone(), RPC_TIMEOUT).await
+            let target = PeerTarget { node: None, addrs: addrs.clone() };
+            let response = self.ctx.ping_with_copy(&target, own.clone(), FORMATION.rpc_timeout.get()).await;
+            FORMATION.rpc_timeout.record(matches!(&response, Err(PingError::Call(error)) if error.is_timeout()));
+            response
         });
         let mut rejected = Ok(());
         for ((name, addrs), response) in peers.iter().zip(join_all(calls).await) {

@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use quorate_core::bootstrap::{Bootstrap, BootstrapError, BootstrapRecord, Claim, Doubt, FILE_NAME, PROMISE_FILE_NAME};
 use quorate_core::predecessor::{DialReaction, ListenResult, Listening, SingleNodeState, classify_dial, is_gone};
 use quorate_core::wire::{Contact, DialTarget, Hello, RejectCode};
-use quorate_core::{ClusterId, Member, NodeId};
+use quorate_core::{ClusterId, Member, NodeId, probe};
 
 use super::ClusterFormation;
 use super::admission::JOIN_INTERVAL;
@@ -23,19 +23,18 @@ use crate::platform::net::Net;
 use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::sync::lock;
 use crate::transport::PeerTarget;
+use crate::tuning::node::FORMATION;
 
 /// How often an uninitialized node checks for claims.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// DNS counts as slow if a lookup takes longer. Also the pause before a failed lookup is retried.
-const DNS_SLOW_AFTER: Duration = Duration::from_millis(500);
 /// How long an uninitialized node waits for DNS: a single node must be able to start without it.
 const DNS_TIMEOUT: Duration = Duration::from_secs(30);
 /// See [`Doubt::after_an_hour`].
 const HOUR: Duration = Duration::from_secs(60 * 60);
 /// How long a report that the lost member was found elsewhere overrides the claims of other members.
 const FOUND_TTL: Duration = Duration::from_secs(5 * 60);
-/// The limit on logged foreign clusters, and on remembered removed members.
-const REMEMBERED_MAX: usize = 16;
+/// The limit on logged foreign clusters.
+const LOGGED_MAX: usize = 16;
 
 /// What a node knows about claims on its address, and about removed members.
 #[derive(Default)]
@@ -79,7 +78,7 @@ impl RejoinState {
             DialReaction::Ignore => false,
             // Only the cluster that claimed this node can withdraw the claim.
             DialReaction::Serve if self.claim().is_none_or(|before| before.cluster != claim.cluster) => false,
-            DialReaction::Tell => self.logged.len() < REMEMBERED_MAX && self.logged.insert(claim.cluster_id()),
+            DialReaction::Tell => self.logged.len() < LOGGED_MAX && self.logged.insert(claim.cluster_id()),
             // Conflicting reports from members must not make this node flap.
             DialReaction::Refuse if self.found_by.as_ref().is_some_and(is_disputed) => false,
             DialReaction::Refuse | DialReaction::Serve => {
@@ -276,7 +275,7 @@ impl ClusterFormation {
     /// Remembers a removed member, so that its machine learns of this cluster if it restarts without data.
     pub(crate) fn remember_removed(&self, member: &Member) {
         let mut state = lock(&self.rejoin);
-        while state.removed.len() >= REMEMBERED_MAX {
+        while FORMATION.removed_max.is_reached_by(state.removed.len()) {
             state.removed.pop_first();
         }
         state.removed.extend(member.peer_addrs.iter().map(|addr| (addr.clone(), member.name.clone())));
@@ -345,6 +344,7 @@ impl ClusterFormation {
 
     /// Sends join requests to the claiming cluster. Returns whether that cluster is gone.
     async fn join_until_gone(self: &Arc<Self>, bootstrap: &mut Bootstrap) -> Result<bool, StopError> {
+        probe!("cluster: a first node without data rejoins the cluster that claims it");
         lock(&self.rejoin).joining.clone_from(&bootstrap.promise().claim);
         self.await_admission();
         tracing::warn!("{}", self.waiting_reason());
@@ -403,7 +403,8 @@ impl ClusterFormation {
         let addrs = &self.ctx.config.peer_addrs;
         let lookups = join_all(addrs.iter().map(|addr| self.until_dns_responds(addr)));
         let mut lookups = pin!(lookups);
-        if Runtime::timeout(DNS_SLOW_AFTER, lookups.as_mut()).await.is_ok() {
+        let resolved = Runtime::timeout(FORMATION.dns_slow_after.get(), lookups.as_mut()).await;
+        if !FORMATION.dns_slow_after.record(resolved.is_err()) {
             return false;
         }
         tracing::warn!(
@@ -427,7 +428,7 @@ impl ClusterFormation {
     /// "No such host" is a response, too: a name may exist only once its node is ready.
     async fn until_dns_responds(&self, addr: &str) {
         while self.ctx.platform.net().resolve(addr).await.is_err_and(|error| error.kind() == ErrorKind::TimedOut) {
-            Runtime::sleep(DNS_SLOW_AFTER).await;
+            Runtime::sleep(FORMATION.dns_slow_after.get()).await;
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_core::disk::Disk;
 use quorate_core::log::purge::Purgeable;
+use quorate_core::probe;
 
 use super::SpaceTracker;
 use super::slow_followers::SlowFollowers;
@@ -13,13 +14,12 @@ use crate::node::context::NodeContext;
 use crate::platform::{AsyncRuntime, Moment, Runtime, WatchReceiver};
 use crate::raft::consensus::RaftStopped;
 use crate::raft::streams::AppendStreams;
+use crate::tuning::node::FOLLOWERS;
 
 /// How often the log is purged.
 const PURGE_INTERVAL: Duration = Duration::from_millis(100);
 /// The log uses at most `1 / VOLUME_DIVISOR` of its volume.
 const VOLUME_DIVISOR: u64 = 4;
-/// A follower keeps up if it lags by less than `1 / LAG_DIVISOR` of the maximum log size.
-const LAG_DIVISOR: usize = 4;
 
 /// Limits the size of the log, and tracks which entries followers need.
 pub(crate) struct LogCompactor {
@@ -59,13 +59,16 @@ impl LogCompactor {
             store.partial_snapshots().expire(self.space.disk_full());
             let snapshot = consensus.progress().snapshot();
             let excess = if log.bytes() > bytes_max { log.purge_point(bytes_max) } else { None };
+            probe!("compaction: dirty bytes trigger a snapshot", has_pressure);
             if (has_pressure || excess > snapshot) && consensus.trigger_snapshot().await.is_err() {
                 return;
             }
+            probe!("compaction: the log exceeds its size limit", excess.is_some());
             let excess = excess.and_then(|least| Some((least, log.purge_point(bytes_max / 2)?)));
             let mut purgeable = Purgeable::new(snapshot, self.ctx.config.compaction.keep_entries, excess);
             let extended = within_volume(bytes_max.saturating_add(self.credit(bytes_max)), volume_bytes);
             if extended > bytes_max {
+                probe!("compaction: the log may grow for the receiver of a snapshot");
                 purgeable.must = purgeable.must.min(log.purge_point(extended));
             }
             self.bytes_max.store(extended, Ordering::Relaxed);
@@ -85,7 +88,7 @@ impl LogCompactor {
         let purged = self.ctx.consensus.progress().purged();
         if sending.credit() > 0 {
             let needed = sending.first_needed(purged).into_iter().chain(self.streams.first_needed(purged)).min();
-            if needed.is_none() || needed > self.ctx.log.purge_point(log_bytes_max / LAG_DIVISOR) {
+            if needed.is_none_or(|needed| self.is_near_the_end(needed, log_bytes_max)) {
                 sending.caught_up();
             }
         }
@@ -104,6 +107,7 @@ impl LogCompactor {
         let needed = self.streams.first_needed(purged);
         let up_to = Purgeable { must: None, may: snapshot.min(Some(up_to)) }.up_to(needed);
         if let Some(up_to) = up_to.filter(|up_to| Some(*up_to) > purged) {
+            probe!("compaction: the log is purged to free a full disk");
             let _ = self.ctx.store.sending().record_purge(up_to);
             let _ = consensus.purge(up_to).await;
         }
@@ -127,6 +131,7 @@ impl LogCompactor {
         let after_snapshot = sending.first_needed(purge_floor);
         let needed = after_snapshot.into_iter().chain(streams.first_needed(purge_floor)).min();
         let Some(up_to) = purgeable.up_to(needed).filter(|up_to| Some(*up_to) > purged) else { return Ok(None) };
+        probe!("compaction: a purge that consensus has not done is requested again", requested == Some(up_to));
         let overtaken = sending.record_purge(up_to);
         // A leader that is still sending these entries postpones the purge, and forgets it when it steps down. After
         // that, consensus accepts only a request with a higher index.
@@ -153,12 +158,18 @@ impl LogCompactor {
             return slow.clear();
         }
         let is_near_the_end = |follower| {
-            let needed = self.streams.needed_by(follower);
-            needed.is_some() && needed > self.ctx.log.purge_point(log_bytes_max / LAG_DIVISOR)
+            self.streams.needed_by(follower).is_some_and(|needed| self.is_near_the_end(needed, log_bytes_max))
         };
         for follower in slow.recovered(is_near_the_end) {
             tracing::info!("{} keeps up again with what is written", self.ctx.display_name(follower));
         }
+    }
+
+    /// Whether a follower that needs the entries from index `needed` on keeps up.
+    fn is_near_the_end(&self, needed: u64, log_bytes_max: usize) -> bool {
+        let lag_bytes_max = log_bytes_max / FOLLOWERS.lag_divisor.get();
+        let lags = Some(needed) <= self.ctx.log.purge_point(lag_bytes_max);
+        !FOLLOWERS.lag_divisor.record(lags)
     }
 
     async fn volume_bytes(&self) -> Option<u64> {

@@ -5,16 +5,12 @@ use std::time::Duration;
 use crate::node::context::NodeContext;
 use crate::platform::{AsyncRuntime, Runtime, WatchReceiver};
 use crate::store::RowSizeEstimate;
+use crate::tuning::node::RECLAIM;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The backoff after a failed rewrite. It doubles with each failure.
 const RETRY_MIN: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(15 * 60);
-/// With fewer entries per poll the store is quiet: the entry count will not trigger a commit soon.
-const QUIET_ENTRIES_MAX: u64 = 100;
-/// A few rows can be far larger than the mean. So once in this many polls, a quiet store that has changed is committed
-/// unless it is small.
-const WORST_CASE_EVERY: u64 = 30;
 
 /// Rewrites the store whenever a rewrite is due.
 pub(crate) async fn reclaim(ctx: &NodeContext) {
@@ -29,8 +25,10 @@ pub(crate) async fn reclaim(ctx: &NodeContext) {
             let _ = Runtime::timeout(POLL_INTERVAL, store.applied_watch().wait_until(|_| store.may_convert())).await;
         }
         let applied = store.applied().map_or(0, |last| last.index);
-        let is_quiet = applied.saturating_sub(std::mem::replace(&mut last, applied)) < QUIET_ENTRIES_MAX;
-        let estimate = if round % WORST_CASE_EVERY == 0 { RowSizeEstimate::WorstCase } else { RowSizeEstimate::Mean };
+        let entries = applied.saturating_sub(std::mem::replace(&mut last, applied));
+        let is_quiet = !RECLAIM.quiet_entries_max.is_reached_by(entries);
+        let is_worst_case = RECLAIM.worst_case_every.record(round % RECLAIM.worst_case_every.get() == 0);
+        let estimate = if is_worst_case { RowSizeEstimate::WorstCase } else { RowSizeEstimate::Mean };
         if is_quiet && store.may_free_much(estimate) && ctx.consensus.trigger_snapshot().await.is_err() {
             return;
         }

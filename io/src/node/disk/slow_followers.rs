@@ -2,15 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
-use std::time::Duration;
 
 use quorate_core::NodeId;
 
 use crate::platform::Instant;
 use crate::sync::lock;
-
-/// A follower has recovered if it has needed no purged entry for this long, and is near the end of the log.
-const RECOVERED_AFTER: Duration = Duration::from_secs(60);
+use crate::tuning::node::FOLLOWERS;
 
 /// This leader's slow followers, each with the last time that an entry it needed was purged.
 #[derive(Debug)]
@@ -33,7 +30,8 @@ impl<I: Instant> SlowFollowers<I> {
     /// Removes and returns the followers that have recovered.
     pub(crate) fn recovered(&self, is_near_the_end: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
         let mut all = lock(&self.0);
-        let keeps_up = |id: &NodeId, since: &I| since.elapsed() >= RECOVERED_AFTER && is_near_the_end(*id);
+        let keeps_up =
+            |id: &NodeId, since: &I| FOLLOWERS.recovered_after.is_reached_by(since.elapsed()) && is_near_the_end(*id);
         all.extract_if(.., |id, since| keeps_up(id, since)).map(|(id, _)| id).collect()
     }
 

@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use super::LeaderState;
 use crate::platform::{AsyncRuntime, Runtime};
+use crate::tuning::node::LEADERSHIP;
 
 /// How often a node checks whether its peers have accepted its disk.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// After this many maximum election timeouts without a leader, a node with a full disk campaigns.
-const FULL_DISK_TIMEOUTS: u32 = 4;
 
 impl LeaderState {
     /// Enables and disables campaigning. It is off for the first `quiet` (a restarted voter does not remember whose
@@ -21,10 +20,12 @@ impl LeaderState {
             }
         }
         let timeout = self.ctx.election_timeout();
+        let patience = timeout * LEADERSHIP.full_disk_timeouts.get();
         let mut campaigns = quiet.is_none();
         loop {
             self.record_self_contact();
-            let may = !self.space.disk_full() || self.since_last_contact() >= timeout * FULL_DISK_TIMEOUTS;
+            let may =
+                !self.space.disk_full() || LEADERSHIP.full_disk_timeouts.record(self.since_last_contact() >= patience);
             if may != campaigns {
                 self.ctx.consensus.enable_elections(may);
                 campaigns = may;

@@ -3,6 +3,8 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use quorate_core::probe;
+
 use super::LeaderState;
 use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::sync::lock;
@@ -44,6 +46,7 @@ impl LeaderState {
             if conflicts || Moment::now() >= deadline {
                 return None;
             }
+            probe!("members: a change waits for the one in flight");
             Runtime::sleep(POLL_INTERVAL).await;
         }
     }

@@ -12,16 +12,14 @@
 
 use std::time::Duration;
 
-use quorate_core::{ClusterId, Membership, NodeId, Vote};
+use quorate_core::{ClusterId, Membership, NodeId, Vote, probe};
 
 use super::LeaderState;
 use crate::node::Node;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Runtime};
 use crate::sync::lock;
+use crate::tuning::node::LEADERSHIP;
 use LeaderChangeCause::{ProcessEnded, TakenOver, Transferred};
-
-/// For how many maximum election timeouts after its last contact a node still has a leader.
-const CONTACT_TIMEOUTS: u32 = 4;
 
 /// A node's record of its contact with leaders.
 pub(crate) struct LeaderContact<I> {
@@ -62,7 +60,7 @@ impl<P: Platform> Node<P> {
 
 impl LeaderState {
     pub(crate) fn contact_timeout(&self) -> Duration {
-        self.ctx.election_timeout() * CONTACT_TIMEOUTS
+        self.ctx.election_timeout() * LEADERSHIP.contact_timeouts.get()
     }
 
     /// The number of terms in which this node has seen a leader.
@@ -142,7 +140,7 @@ impl LeaderState {
         let timeout = self.contact_timeout();
         match leader {
             _ if self.ctx.consensus.soft_state().is_leader => self.check_quorum(),
-            Some(_) if self.since_last_contact() <= timeout => Ok(()),
+            Some(_) if !LEADERSHIP.contact_timeouts.record(self.since_last_contact() > timeout) => Ok(()),
             Some(_) => {
                 let ms = timeout.as_millis();
                 let hint = self.connectivity_hint();
@@ -208,6 +206,7 @@ impl LeaderState {
             return Ok(());
         }
         let ms = timeout.as_millis();
+        probe!("leadership: a leader finds that no quorum responds");
         let silent = silent_voters(&membership, responds);
         Err(format!("this node leads, and has had no response for more than {ms} ms from {silent}"))
     }

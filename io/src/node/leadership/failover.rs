@@ -17,11 +17,8 @@ use super::LeaderState;
 use super::contact::LeaderChangeCause;
 use crate::platform::{AsyncRuntime, Runtime};
 use crate::transport::PeerTarget;
+use crate::tuning::node::LEADERSHIP;
 
-/// How many heartbeat intervals a candidate has to win before the next follower campaigns.
-const STAGGER_HEARTBEATS: u32 = 2;
-/// How many times the addresses are dialled: the operating system may close a listener after the connections.
-const PROBES_MAX: u32 = 5;
 const PROBE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A leader that this node follows.
@@ -38,15 +35,19 @@ impl LeaderState {
         let Some(FollowedLeader { vote, target, rank }) = self.followed_leader(peer) else { return };
         let mut probes = 1;
         while !self.ctx.transport.refuses_connections(&target).await {
-            if probes == PROBES_MAX {
+            if LEADERSHIP.failover_probes_max.is_reached_by(probes) {
                 return;
             }
             probes += 1;
             Runtime::sleep(PROBE_INTERVAL).await;
         }
         self.record_change_cause(LeaderChangeCause::ProcessEnded);
-        Runtime::sleep(self.ctx.heartbeat() * STAGGER_HEARTBEATS * rank).await;
-        if self.followed_leader(peer).is_none_or(|now| now.vote != vote) {
+        Runtime::sleep(self.ctx.heartbeat() * LEADERSHIP.failover_stagger_heartbeats.get() * rank).await;
+        let is_vacant = self.followed_leader(peer).is_some_and(|now| now.vote == vote);
+        if rank > 0 {
+            LEADERSHIP.failover_stagger_heartbeats.record(is_vacant);
+        }
+        if !is_vacant {
             return;
         }
         let name = self.ctx.display_name(peer);

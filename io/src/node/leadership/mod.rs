@@ -13,7 +13,6 @@ use std::sync::{Arc, Mutex};
 
 pub(crate) use change_permit::ChangeOrigin;
 pub use task::Fence;
-pub(crate) use transfer::TRANSFER_TIMEOUT;
 
 use super::cluster::ClusterFormation;
 use super::context::NodeContext;

@@ -3,16 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_core::NodeId;
+use quorate_core::{NodeId, probe};
 
 use super::contact::LeaderChangeCause;
 use super::{ChangeOrigin, LeaderState};
 use crate::node::tracker::PeerState;
 use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::transport::PeerTarget;
+use crate::tuning::node::LEADERSHIP;
 
-/// How long a stopping leader waits for another node to take over.
-pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often the leader polls for a follower that has caught up.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -30,7 +29,7 @@ impl LeaderState {
     pub(crate) async fn step_down(&self) {
         let eligible = |_: &NodeId, peer: &PeerState, caught_up: bool| peer.reachable && !peer.disk_full && caught_up;
         // Under load, a follower has the whole log only intermittently.
-        let until = Moment::now() + TRANSFER_TIMEOUT / 2;
+        let until = Moment::now() + LEADERSHIP.transfer_timeout.get() / 2;
         while self.pick_transferee(eligible).is_none() && self.ctx.is_leader() && Moment::now() < until {
             Runtime::sleep(POLL_INTERVAL).await;
         }
@@ -57,7 +56,8 @@ impl LeaderState {
 
     /// Retries the transfer to `next`, which may still lack an entry, until this node no longer leads. If `next` does
     /// not take over, this leader accepts no more writes, and the cluster holds an election, in which it campaigns too.
-    pub(crate) async fn transfer_to(&self, next: NodeId, timeout: Duration) {
+    /// Returns whether the timeout expired.
+    pub(crate) async fn transfer_to(&self, next: NodeId, timeout: Duration) -> bool {
         let consensus = &self.ctx.consensus;
         let own = self.ctx.node_id();
         tracing::info!("handing leadership over to {}", self.ctx.display_name(next));
@@ -67,18 +67,20 @@ impl LeaderState {
             let mut watch = consensus.watch();
             while consensus.transfer_leader(next).await.is_ok() {
                 let gone = watch.wait_until(|state| state.leader != Some(own));
-                if Runtime::timeout(TRANSFER_TIMEOUT / 5, gone).await.is_ok() {
+                if Runtime::timeout(LEADERSHIP.transfer_timeout.get() / 5, gone).await.is_ok() {
                     return;
                 }
+                probe!("leadership: a transfer is retried");
             }
         };
-        let _ = Runtime::timeout(timeout, transfer).await;
+        Runtime::timeout(timeout, transfer).await.is_err()
     }
 
     /// Transfers leadership to the [best voter](Self::pick_transferee), and returns whether there was one. Waits for a
     /// membership change in flight, which might remove that voter.
     async fn transfer_to_best(&self, eligible: impl Fn(&NodeId, &PeerState, bool) -> bool) -> bool {
-        let Some(_permit) = self.change_permit(ChangeOrigin::Node, Moment::now() + TRANSFER_TIMEOUT).await else {
+        let timeout = LEADERSHIP.transfer_timeout.get();
+        let Some(_permit) = self.change_permit(ChangeOrigin::Node, Moment::now() + timeout).await else {
             return false;
         };
         // A node that has just stopped cannot take over.
@@ -88,10 +90,12 @@ impl LeaderState {
             let Some(next) = next else { return false };
             let addrs = self.ctx.member(next).map(|member| member.peer_addrs).unwrap_or_default();
             if !self.ctx.transport.refuses_connections(&PeerTarget { node: Some(next), addrs }).await {
-                self.transfer_to(next, TRANSFER_TIMEOUT).await;
+                let has_expired = self.transfer_to(next, timeout).await;
+                LEADERSHIP.transfer_timeout.record(has_expired);
                 return true;
             }
             gone.insert(next);
+            probe!("leadership: the best transferee has just stopped");
         }
     }
 }

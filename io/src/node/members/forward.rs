@@ -5,11 +5,11 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use quorate_core::NodeId;
 use quorate_core::membership::{find, retry};
 use quorate_core::wire::{
     MemberAction, MemberDone, MemberErrorKind, MemberRequest, Reason, Request, Response, WriteError,
 };
+use quorate_core::{NodeId, probe};
 
 use super::{ChangeAttempt, MemberChangeError, MemberChanges, MemberError};
 use crate::node::context::UNEXPECTED_RESPONSE;
@@ -75,6 +75,7 @@ impl MemberChanges {
         mut retry: RequestRetry<'_>,
         uncertain: Reason,
     ) -> Result<MemberDone, MemberChangeError> {
+        probe!("members: a change with an unknown outcome is retried");
         let mut reason = uncertain.clone();
         while retry.pause(reason).await.is_ok() {
             if let Some(done) = self.check_applied(action, retry.left() / 2).await {
@@ -100,6 +101,7 @@ impl MemberChanges {
         let state = self.newest_state(timeout).await?;
         let members = state.membership();
         let node = retry::done(action, &members.membership)?;
+        probe!("members: a change with an unknown outcome turns out to be applied");
         Some(MemberDone { cluster: self.ctx.identity.cluster(), node, at: members.log_id? })
     }
 

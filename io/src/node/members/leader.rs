@@ -11,7 +11,7 @@ use quorate_core::bootstrap::{Announcement, DEFAULT_TOKEN};
 use quorate_core::membership::{CAUGHT_UP_ENTRIES, Change, ChangeDecision, LeaderView, MemberProgress, Proposal, find};
 use quorate_core::wire::MemberErrorKind::{Conflict, NotFound, OtherToken, Unreachable};
 use quorate_core::wire::{MemberAction, MemberDone, MemberRequest, Reason, Request, WriteError};
-use quorate_core::{LogId, Member, Membership, NodeId};
+use quorate_core::{LogId, Member, Membership, NodeId, probe};
 
 use super::{ChangeAttempt, ChangeResult, MemberChangeError, MemberChanges, rejected};
 use crate::node::cluster::announced_member;
@@ -21,14 +21,13 @@ use crate::node::tracker::PeerState;
 use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::raft::consensus::{AttemptResult, ConfChangeResult};
 use crate::sync::lock;
-use crate::transport::PeerTarget;
+use crate::transport::{CallError, PeerTarget};
+use crate::tuning::node::MEMBER_CHANGES;
 
 /// How often a leader checks whether there is a change to finish or a learner to promote.
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
 /// How often a change in flight is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// The timeout for the requests to a new member: its ping, and the notification of its admission.
-const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl MemberChanges {
     /// Makes a change, if this node leads.
@@ -82,7 +81,10 @@ impl MemberChanges {
         match self.reads.read_index(left).await {
             AttemptResult::Done(_) if self.ctx.consensus.members().log_id() == at => AttemptResult::Failed(error),
             AttemptResult::Done(_) => AttemptResult::Retry(Reason::LeaderChanged),
-            AttemptResult::Retry(reason) => AttemptResult::Retry(reason),
+            AttemptResult::Retry(reason) => {
+                probe!("members: an unconfirmed leader withholds its rejection");
+                AttemptResult::Retry(reason)
+            }
             AttemptResult::Failed(error) => AttemptResult::Failed(error.into()),
         }
     }
@@ -218,6 +220,7 @@ impl MemberChanges {
     }
 
     async fn propose_members(&self, proposal: &Proposal, at: Option<LogId>, timeout: Duration) -> ConfChangeResult {
+        probe!("members: a leader completes an interrupted change", matches!(proposal, Proposal::Finish));
         // Described first, because a removed member's name is gone afterwards.
         let description = self.describe(proposal);
         tracing::debug!("changing the membership: {description}");
@@ -261,7 +264,8 @@ impl MemberChanges {
             // The leader would mistake itself for a process on a copy of its disk.
             return conflict(format!("{addrs} is the address of the leader itself"));
         }
-        let announcement = self.ctx.ping(&target, Bytes::new(), RPC_TIMEOUT).await.map_err(|why| {
+        let response = self.ctx.ping(&target, Bytes::new(), MEMBER_CHANGES.rpc_timeout.get()).await;
+        let announcement = response.map_err(|why| {
             rejected(Unreachable, format!("no node that could be added responds at {addrs}: {why}; start it first"))
         })?;
         let id = NodeId(announcement.node_id);
@@ -292,9 +296,11 @@ impl MemberChanges {
     async fn send_admit(&self, id: NodeId, at: LogId) {
         let Some(member) = self.ctx.member(id) else { return };
         let action = MemberAction::Admit { cluster: self.ctx.identity.cluster(), at };
-        let request = Request::Member(MemberRequest { deadline_ms: RPC_TIMEOUT.as_millis() as u64, action });
+        let timeout = MEMBER_CHANGES.rpc_timeout.get();
+        let request = Request::Member(MemberRequest { deadline_ms: timeout.as_millis() as u64, action });
         let target = PeerTarget { node: Some(id), addrs: member.peer_addrs };
-        let response = self.ctx.transport.call(&target, &request, RPC_TIMEOUT).await;
+        let response = self.ctx.transport.call(&target, &request, timeout).await;
+        MEMBER_CHANGES.rpc_timeout.record(response.as_ref().is_err_and(CallError::is_timeout));
         tracing::debug!(member = %id, told = ?response, "notified a new member of its admission");
     }
 

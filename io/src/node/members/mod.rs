@@ -28,9 +28,7 @@ use crate::platform::{AsyncRuntime, Platform, Runtime};
 use crate::raft::consensus::{AttemptResult, MemberConfig};
 use crate::sync::lock;
 use crate::transport::PeerIdentity;
-
-/// How long a removed node keeps running, and its peers stay connected, so that requests in flight can complete.
-const REMOVAL_GRACE: Duration = Duration::from_secs(1);
+use crate::tuning::node::MEMBER_CHANGES;
 
 /// A node to add to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -326,7 +324,8 @@ impl MemberChanges {
                 // As in a graceful stop: finish the requests in flight, and accept no new ones.
                 self.life.mark_leaving();
                 tracing::info!("this node was removed from its cluster: it finishes the requests in flight, and stops");
-                Runtime::sleep(REMOVAL_GRACE).await;
+                Runtime::sleep(MEMBER_CHANGES.removal_grace.get()).await;
+                MEMBER_CHANGES.removal_grace.record(self.writes.pending() > 0);
                 self.writes.drain().await;
                 return self.life.leave().await;
             }
@@ -369,7 +368,7 @@ impl MemberChanges {
     fn disconnect_later(self: &Arc<Self>, id: NodeId) {
         let this = self.clone();
         self.life.spawn(async move {
-            Runtime::sleep(REMOVAL_GRACE).await;
+            Runtime::sleep(MEMBER_CHANGES.removal_grace.get()).await;
             if let Some(server) = &*lock(&this.ctx.server) {
                 server.disconnect(id);
             }

@@ -4,7 +4,7 @@
 use quorate_core::bootstrap::BootstrapError;
 use quorate_core::membership::correction::{Correction, correction};
 use quorate_core::wire::{LeaderHint, MemberAction, Request, Response};
-use quorate_core::{ClusterId, LogId, Member, NodeId};
+use quorate_core::{ClusterId, LogId, Member, NodeId, probe};
 
 use super::{MemberChanges, MemberError};
 use crate::node::StopError;
@@ -127,6 +127,7 @@ impl MemberChanges {
             if let Ok(Response::NotLeader(Some(LeaderHint { id, member }))) = &response
                 && *id != self.ctx.node_id()
             {
+                probe!("members: a node that reports its own record follows a hint to the leader");
                 self.ctx.transport.add_hint(Some(*id), &member.peer_addrs);
                 let leader = PeerTarget { node: Some(*id), addrs: member.peer_addrs.clone() };
                 response = self.ctx.transport.call(&leader, &request, timeout).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_core::process::Process;
 use quorate_core::wire::{HandshakeError, RejectCode, Request, Response};
-use quorate_core::{LogId, NodeId, Vote};
+use quorate_core::{LogId, NodeId, Vote, probe};
 
 use super::PeerProber;
 use crate::node::StopError;
@@ -66,8 +66,10 @@ impl PeerProber {
         let runs = matches!(response, Ok(Response::Bootstrap(_)));
         known.finish_probe(id, &other, runs);
         if runs {
+            probe!("peers: two processes run with the identity of one peer");
             return;
         }
+        probe!("peers: a new process replaces one that is connected but silent");
         if let Some(server) = &*lock(&self.ctx.server) {
             server.disconnect(id);
         }

@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use prost::Message;
 use quorate_core::bootstrap::{Announcement, DigestAt, LeaderAnnouncement};
 use quorate_core::wire::{RejectCode, Request, Response};
-use quorate_core::{Digest, NodeId};
+use quorate_core::{Digest, NodeId, probe};
 use tracing::Level;
 
 use super::cluster::ClusterFormation;
@@ -22,6 +22,7 @@ use super::tracker::missing::call_reason;
 use super::tracker::{MissingPeer, PING_INTERVAL, PeerTracker};
 use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::transport::{CallError, PeerTarget};
+use crate::tuning::node::LEADERSHIP;
 
 /// How long a live member may take to respond.
 pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,8 +30,6 @@ pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(1);
 const PING_PAUSE_MIN: Duration = Duration::from_millis(100);
 /// After this many consecutive slow pings, a peer counts as distant rather than busy.
 const SLOW_PINGS_MAX: u32 = 5;
-/// A leader steps down after this many rounds in which most voters could not connect to it.
-const UNREACHABLE_ROUNDS: u32 = 3;
 
 /// Pings the members, and the other nodes that the configuration names.
 pub(crate) struct PeerProber {
@@ -58,6 +57,7 @@ impl PeerProber {
                 let sent = Moment::now();
                 let response = self.ctx.transport.call(target, &ping, PING_TIMEOUT).await;
                 let took = sent.elapsed();
+                probe!("peers: a ping times out", response.as_ref().is_err_and(CallError::is_timeout));
                 // Recorded at once, because another peer may delay the end of this round.
                 self.record_ping(*id, target, &response);
                 if response.is_ok() {
@@ -67,6 +67,7 @@ impl PeerProber {
             });
             let responses = join_all(pings).await;
             if responses.iter().any(|response| response.as_ref().is_err_and(CallError::is_removal)) {
+                probe!("members: a node learns of its removal from a rejected ping");
                 return self.life.leave().await;
             }
             // A busy peer has yet to check whether another process has this node's identity.
@@ -76,7 +77,7 @@ impl PeerProber {
                 self.tracker.mark_disk_accepted();
             }
             missed = if self.lacks_inbound_quorum() { missed + 1 } else { 0 };
-            if missed == UNREACHABLE_ROUNDS {
+            if LEADERSHIP.unreachable_rounds.is_reached_by(missed) {
                 tracing::warn!(
                     "most voters cannot connect to this leader, so they cannot forward requests to it: it hands over"
                 );
@@ -128,6 +129,7 @@ impl PeerProber {
         let mut peers = self.tracker.members();
         let peer = peers.entry(id).or_default();
         peer.slow_pings = if took.as_millis() < timing.rpc_timeout_ms().into() { 0 } else { peer.slow_pings + 1 };
+        probe!("peers: a round trip takes longer than a leader waits", peer.slow_pings > 0);
         if peer.slow_pings == SLOW_PINGS_MAX {
             drop(peers);
             let wanted = took.as_millis() * 4;

@@ -19,12 +19,12 @@ use crate::node::tracker::ForeignPeer;
 use crate::node::tracker::missing::call_reason;
 use crate::platform::{AsyncRuntime, Runtime};
 use crate::transport::{CallError, PeerTarget};
+use crate::tuning::node::PEERS;
 
 /// The initial and the maximum interval between probe rounds. There is no backoff while a node is in another cluster,
 /// or a removed member may return without data.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(60);
-const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 /// Advice for copies of a single-node cluster.
 const COPY_ADVICE: &str = "one of the two runs on a copy of the other's data directory, as when both machines were \
                            made from one image. Each is a cluster of its own. Find out which has the data that is \
@@ -77,7 +77,10 @@ impl PeerProber {
         self.tracker.retain_missing(is_named);
         let responses = join_all(listed.iter().map(|addrs| async {
             let target = PeerTarget { node: None, addrs: addrs.clone() };
-            self.ctx.transport.call(&target, &Request::Bootstrap(self.cluster.own_announcement()), RPC_TIMEOUT).await
+            let ping = Request::Bootstrap(self.cluster.own_announcement());
+            let response = self.ctx.transport.call(&target, &ping, PEERS.listed_rpc_timeout.get()).await;
+            PEERS.listed_rpc_timeout.record(response.as_ref().is_err_and(CallError::is_timeout));
+            response
         }));
         for ((addrs, name), response) in listed.iter().zip(&names).zip(responses.await) {
             match response {

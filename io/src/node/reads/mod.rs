@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use quorate_core::wire::{Reason, Request, Response, ResponseEnvelope, WriteError};
-use quorate_core::{LogId, StateRef};
+use quorate_core::{LogId, StateRef, probe};
 
 pub use applied::Applied;
 
@@ -18,16 +18,13 @@ use super::context::{NodeContext, UNEXPECTED_RESPONSE};
 use super::leadership::LeaderState;
 use super::lifecycle::Lifecycle;
 use super::requests::RequestContext;
-use super::siblings::{SIBLINGS_MIN, wait_for_siblings};
+use super::siblings::wait_for_siblings;
 use crate::platform::{AsyncRuntime, Platform, Runtime};
 use crate::raft::consensus::AttemptResult;
 use crate::request::view::View;
 use crate::request::{Consistency, ReadError};
+use crate::tuning::node::ROUNDS;
 use single_flight::{Callers, SingleFlight};
-
-/// A round delays the next one for at most this long. It ends within an election timeout, which bounds the number of
-/// rounds in flight.
-const OVERLAP_AFTER: Duration = Duration::from_millis(10);
 
 type ReadRounds = SingleFlight<AttemptResult<LogId>>;
 
@@ -143,6 +140,10 @@ impl ReadPath {
                 match self.join_round(kind, retry.left()).await {
                     AttemptResult::Done(index) => {
                         let applied = self.ctx.wait_applied(index, retry.left()).await;
+                        probe!(
+                            "reads: a node does not apply the read index in time",
+                            matches!(applied, Err(Reason::Timeout))
+                        );
                         applied.map_err(|reason| ReadError(self.requests.stop_reason(reason)))?;
                         return Ok(self.leaders.with_time(index.term, self.ctx.store.view()));
                     }
@@ -196,7 +197,7 @@ impl ReadPath {
 
     /// Under load, lets more reads join the next round.
     async fn gather(self: &Arc<Self>, kind: RoundKind, previous_len: usize) {
-        if previous_len >= SIBLINGS_MIN {
+        if ROUNDS.siblings_min.is_reached_by(previous_len) {
             let this = self.clone();
             wait_for_siblings(&self.ctx.platform, move || this.rounds(kind).len()).await;
         }
@@ -212,7 +213,8 @@ impl ReadPath {
                 RoundKind::Forwarded => this.forward_read_index().await,
             });
         });
-        if Runtime::timeout(OVERLAP_AFTER, &mut round).await.is_err() {
+        let ended = Runtime::timeout(ROUNDS.reads_overlap_after.get(), &mut round).await;
+        if ROUNDS.reads_overlap_after.record(ended.is_err()) {
             self.life.spawn(round);
         }
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate_core::bootstrap::{self, BootstrapRecord, Forcing, forcing};
 use quorate_core::disk::Disk;
 use quorate_core::wire::{HandshakeError, RejectCode};
-use quorate_core::{Membership, NodeId, admission};
+use quorate_core::{Membership, NodeId, admission, probe};
 use rand::Rng;
 
 use super::directory::OpenedStorage;
@@ -127,6 +127,7 @@ impl Node {
                     "force a new cluster: nothing is forced, since the cluster has a quorum. This node continues as a \
                      member of it. Remove the setting"
                 );
+                probe!("start: nothing is forced because the old cluster has a quorum");
                 return Ok(true);
             }
             if let Some(name) = self.member_in_other_cluster(&membership) {

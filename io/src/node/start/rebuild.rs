@@ -27,11 +27,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, StreamExt};
-use quorate_core::LogId;
 use quorate_core::bootstrap::BootstrapRecord;
 use quorate_core::process::Process;
 use quorate_core::snapshot::{Manifest, Trailer};
 use quorate_core::wire::{PullProgress, PulledPart, Reason, WriteError};
+use quorate_core::{LogId, probe};
 
 use super::directory::Recovery;
 use super::force;
@@ -43,11 +43,10 @@ use crate::snapshot::transfer::{SendGuard, TransferProgress};
 use crate::snapshot::{EncodedPart, ReceivedSnapshot, SnapshotParts, SnapshotReceiver};
 use crate::store::{GenerationBuilder, StoreError, directory};
 use crate::transport::{CallError, LocalIdentity, PeerClient, PeerIdentity, PeerTarget, PullStream, SharedIdentity};
+use crate::tuning::node::REBUILD;
 
 /// The interval between rounds of requests to all peers.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How long an interrupted transfer is resumed from the same peer, before starting over with another.
-const RESUME_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Recovery<'_> {
     /// Replaces a corrupt store with a new one. Waits indefinitely for a peer that has the state.
@@ -80,6 +79,7 @@ impl Recovery<'_> {
 
     /// Creates an empty store, for a log that is complete from its first entry.
     async fn create_empty(&self, generation: u64) -> Result<(), StoreError> {
+        probe!("rebuild: the store is replayed from a complete log");
         let created = self.store_dir.run(move |disk, dir| {
             directory::remove_others(disk, dir, generation)?;
             let built = GenerationBuilder::start(disk, dir, generation, None)?.finish(&Manifest::default())?;
@@ -136,6 +136,7 @@ impl Recovery<'_> {
                 loop {
                     match self.pull(&peers, source, at_least, generation, &mut partial).await {
                         Ok(()) => {
+                            probe!("rebuild: the store is pulled from a peer");
                             peers.shutdown();
                             return Ok(true);
                         }
@@ -153,7 +154,7 @@ impl Recovery<'_> {
                         bytes = reached;
                         interrupted_at = Moment::now();
                     }
-                    if reached == 0 || interrupted_at.elapsed() >= RESUME_TIMEOUT {
+                    if reached == 0 || REBUILD.resume_timeout.is_reached_by(interrupted_at.elapsed()) {
                         break;
                     }
                     Runtime::sleep(RETRY_INTERVAL / 4).await;
@@ -182,6 +183,7 @@ impl Recovery<'_> {
             receiver.resume().map(|point| PullProgress { manifest, point })
         });
         let resumes = rest.is_some();
+        probe!("rebuild: an interrupted pull is resumed", resumes);
         let mut stream = peers.open_pull_stream(source, at_least, rest, dial).await?;
         let PulledPart::Begin(manifest) = next_part(&mut stream).await? else {
             return Err(peer_error("it sent no manifest"));
@@ -346,6 +348,7 @@ impl NodeContext {
         });
         let (manifest, chunks) = rest.unwrap_or_else(|| store.durable_state());
         if manifest.applied < Some(at_least) {
+            probe!("rebuild: the durable state is too old for the peer that pulls it");
             // The peer retries.
             let _ = self.consensus.trigger_snapshot().await;
             return Err(not_ready("this node has no snapshot that is new enough yet"));

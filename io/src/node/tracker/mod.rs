@@ -17,14 +17,11 @@ pub use missing::MissingPeer;
 use super::context::NodeContext;
 use crate::platform::{Instant, Moment};
 use crate::sync::lock;
+use crate::tuning::node::PEERS;
 use missing::{Absence, AbsenceEvent};
 
 /// How often peers are pinged, so that `/cluster/nodes` on every node shows which members are reachable.
 pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// After this many missed pings a member counts as lost or partitioned.
-const LOST_AFTER: u32 = 3;
-/// After this many rounds without a response, a node no longer counts as being in another cluster.
-const SILENT_ROUNDS_MAX: u32 = 10;
 
 /// The state of the members, and of the configured peers that are not members.
 pub(crate) struct PeerTracker {
@@ -84,10 +81,12 @@ pub(crate) struct ForeignPeer {
 
 impl PeerState {
     pub(crate) fn contact(&self) -> Contact {
-        match self.missed_pings {
-            LOST_AFTER.. => Contact::Lost,
-            _ if self.had_contact => Contact::Lately,
-            _ => Contact::NotYet,
+        if PEERS.lost_after.is_reached_by(self.missed_pings) {
+            Contact::Lost
+        } else if self.had_contact {
+            Contact::Lately
+        } else {
+            Contact::NotYet
         }
     }
 
@@ -189,7 +188,9 @@ impl PeerTracker {
     /// Forgets foreign peers that are no longer configured, or have been silent for too long.
     pub(crate) fn expire_foreign(&self, is_named: impl Fn(&str) -> bool) {
         lock(&self.listed).retain(|name, listed| {
-            listed.foreign.take_if(|found| !is_named(name) || found.silent_rounds >= SILENT_ROUNDS_MAX);
+            listed
+                .foreign
+                .take_if(|found| !is_named(name) || PEERS.silent_rounds_max.is_reached_by(found.silent_rounds));
             listed.foreign.is_some() || listed.missing.peer().is_some()
         });
     }

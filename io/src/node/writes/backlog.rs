@@ -17,10 +17,7 @@ use quorate_core::wire::AppendRequest;
 use super::WritePath;
 use crate::platform::{AsyncRuntime, Runtime, WatchReceiver};
 use crate::raft::log_store::LogSize;
-
-/// A follower's backlog limit as a multiple of the leader's. So a follower that applies as fast as the leader never
-/// rejects entries, and never costs the leader its quorum.
-const FOLLOWER_FACTOR: usize = 4;
+use crate::tuning::node::FOLLOWERS;
 
 /// What a stream has delivered since the last backlog check, which takes locks.
 pub(crate) struct UncheckedAppends(LogSize);
@@ -57,9 +54,10 @@ impl WritePath {
             return true;
         }
         *unchecked = UncheckedAppends(LogSize { entries: 0, bytes: 0 });
-        let limit = limit.times(FOLLOWER_FACTOR);
+        let limit = limit.times(FOLLOWERS.backlog_factor.get());
         let keeps_up = |applied| !self.ctx.log.apply_backlog(applied).exceeds(limit);
-        if keeps_up(self.ctx.store.applied()) {
+        let lags = !keeps_up(self.ctx.store.applied());
+        if !FOLLOWERS.backlog_factor.record(lags) {
             return true;
         }
         let mut applied = self.ctx.store.applied_watch();

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use quorate_core::probe;
 use quorate_core::wire::{Reason, WriteError};
 
 use super::WritePath;
@@ -10,11 +11,10 @@ use super::limit::WritePermit;
 use crate::node::requests::RequestRetry;
 use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::sync::lock;
+use crate::tuning::node::PROPOSALS;
 
 /// How often an overloaded node logs that it rejects writes.
 const OVERLOAD_LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// The maximum delay of a write while the store's commits lag. Beyond that, writes wait for the commit.
-const DELAY_MAX: Duration = Duration::from_millis(100);
 
 /// Rate-limits the log message about overload.
 pub(super) struct OverloadLog<I> {
@@ -40,6 +40,7 @@ impl WritePath {
     pub(crate) async fn admit_forwarded(&self, bytes: usize, timeout: Duration) -> Result<WritePermit, WriteError> {
         self.check_write(bytes)?;
         if self.is_overloaded() {
+            probe!("writes: an overloaded node rejects a forwarded write");
             // The forwarding node backs off and retries.
             return Err(WriteError::NotApplied(Reason::Overloaded));
         }
@@ -73,10 +74,15 @@ impl WritePath {
     async fn permit(&self, bytes: usize, timeout: Duration) -> Result<WritePermit, WriteError> {
         let permit = match self.limit.try_acquire(bytes) {
             Some(permit) => Ok(permit),
-            None => Box::pin(Runtime::timeout(timeout, self.limit.acquire(bytes))).await,
+            None => {
+                probe!("writes: a write waits because too many are in flight");
+                Box::pin(Runtime::timeout(timeout, self.limit.acquire(bytes))).await
+            }
         };
+        probe!("writes: a write gets no permit in time", permit.is_err());
         let delay = commit_delay(self.ctx.store.dirty_bytes(), self.ctx.config.store.dirty_bytes_max);
         if permit.is_ok() && !delay.is_zero() {
+            probe!("writes: a write is delayed because the store's commits lag");
             Runtime::sleep(delay.min(timeout / 8)).await;
         }
         if self.life.is_stopping() {
@@ -93,18 +99,24 @@ impl WritePath {
         let config = &self.ctx.config;
         let (applied, dirty_bytes) = self.ctx.store.progress();
         let load = self.ctx.log.usage(applied);
-        dirty_bytes > config.store.dirty_bytes_max.saturating_mul(3)
-            || load.unflushed_bytes > config.in_flight_bytes_max()
-            || load.bytes > self.compaction.bytes_max().saturating_mul(2)
-            || (load.unapplied.exceeds(self.unapplied_max()) && self.ctx.is_leader())
+        let commits_lag = dirty_bytes > config.store.dirty_bytes_max.saturating_mul(3);
+        let flushes_lag = load.unflushed_bytes > config.in_flight_bytes_max();
+        let purges_lag = load.bytes > self.compaction.bytes_max().saturating_mul(2);
+        let applies_lag = load.unapplied.exceeds(self.unapplied_max()) && self.ctx.is_leader();
+        probe!("writes: overload from dirty bytes in the store", commits_lag);
+        probe!("writes: overload from unflushed bytes in the log", flushes_lag);
+        probe!("writes: overload from the size of the log", purges_lag);
+        probe!("writes: overload from a leader's apply backlog", applies_lag);
+        commits_lag || flushes_lag || purges_lag || applies_lag
     }
 }
 
 /// Throttles writers to the store's commit rate, so that they rarely stall. The delay grows from zero, when the next
-/// commit is due while one is running, to [`DELAY_MAX`] at the overload threshold.
+/// commit is due while one is running, to its maximum at the overload threshold.
 fn commit_delay(dirty_bytes: u64, dirty_bytes_max: u64) -> Duration {
     let excess = dirty_bytes.saturating_sub(dirty_bytes_max.saturating_mul(2)).min(dirty_bytes_max);
-    DELAY_MAX.mul_f64(excess as f64 / dirty_bytes_max.max(1) as f64)
+    PROPOSALS.throttle_delay_max.record(excess == dirty_bytes_max);
+    PROPOSALS.throttle_delay_max.get().mul_f64(excess as f64 / dirty_bytes_max.max(1) as f64)
 }
 
 #[cfg(test)]

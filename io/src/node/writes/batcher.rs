@@ -4,18 +4,13 @@
 //! [siblings](crate::node::siblings).
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use crate::node::context::NodeContext;
-use crate::node::siblings::{FULL_LEN, SIBLINGS_MIN, wait_for_siblings};
+use crate::node::siblings::wait_for_siblings;
 use crate::platform::{AsyncRuntime, Runtime, WatchReceiver};
 use crate::raft::consensus::PreparedProposal;
 use crate::sync::lock;
-
-/// With fewer entries in flight, batches are pipelined without waiting for each other.
-const IN_FLIGHT_MIN: usize = 16;
-/// How long a batch waits for those in flight at most, so that replication over a slow link stays pipelined.
-const IN_FLIGHT_DELAY_MAX: Duration = Duration::from_millis(4);
+use crate::tuning::node::ROUNDS;
 
 /// Collects proposals into the next batch.
 pub(super) struct Batcher {
@@ -46,13 +41,18 @@ impl Batcher {
     async fn wait(self: &Arc<Self>) {
         let NodeContext { log, store, platform, .. } = &*self.ctx;
         let in_flight = |applied| log.usage(applied).unapplied.entries;
-        if in_flight(store.applied()) + lock(&self.next).previous_len < SIBLINGS_MIN {
+        let concurrent = in_flight(store.applied()) + lock(&self.next).previous_len;
+        if !ROUNDS.siblings_min.is_reached_by(concurrent) {
             return;
         }
         let mut applied = store.applied_watch();
-        let is_due = applied.wait_until(|applied| in_flight(*applied) < self.len().max(IN_FLIGHT_MIN));
+        let is_due = applied.wait_until(|applied| {
+            let entries = in_flight(*applied);
+            !ROUNDS.in_flight_min.is_reached_by(entries) || entries < self.len()
+        });
         // The batch is submitted whatever the result.
-        let _ = Runtime::timeout(IN_FLIGHT_DELAY_MAX, is_due).await;
+        let has_expired = Runtime::timeout(ROUNDS.in_flight_delay_max.get(), is_due).await.is_err();
+        ROUNDS.in_flight_delay_max.record(has_expired);
         let this = self.clone();
         wait_for_siblings(platform, move || this.len()).await;
     }
@@ -64,7 +64,7 @@ impl Batcher {
     fn take(&self) -> Vec<PreparedProposal> {
         let mut next = lock(&self.next);
         next.previous_len = next.proposals.len();
-        let empty = Vec::with_capacity(next.previous_len.min(FULL_LEN));
+        let empty = Vec::with_capacity(next.previous_len.min(ROUNDS.full_len.get()));
         std::mem::replace(&mut next.proposals, empty)
     }
 }

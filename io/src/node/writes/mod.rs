@@ -21,8 +21,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use quorate_core::Command;
 use quorate_core::wire::{ForwardWrite, Reason, Request, Response, WriteError};
+use quorate_core::{Command, probe};
 
 use super::Node;
 use super::context::{NodeContext, UNEXPECTED_RESPONSE};
@@ -35,6 +35,7 @@ use crate::raft::consensus::{AppliedCommand, AttemptResult, Consensus};
 use crate::request::Written;
 use crate::request::local_writes::{LocalWrite, LocalWrites};
 use crate::transport::CallError;
+use crate::tuning::node::STOP;
 use backpressure::OverloadLog;
 use batcher::Batcher;
 use limit::WriteLimit;
@@ -43,8 +44,6 @@ pub use stopwatch::{Stopwatch, WriteTimes};
 
 /// The [feature level](quorate_core::FEATURE_LEVEL) from which all members support stamps.
 const STAMP_LEVEL: u32 = 1;
-/// How long a stopping node waits for writes in flight.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The writes in flight.
 pub(crate) struct WritePath {
@@ -215,7 +214,8 @@ impl WritePath {
     }
 
     pub(crate) async fn drain(&self) {
-        if Runtime::timeout(DRAIN_TIMEOUT, self.idle()).await.is_err() {
+        let drained = Runtime::timeout(STOP.drain_timeout.get(), self.idle()).await;
+        if STOP.drain_timeout.record(drained.is_err()) {
             tracing::warn!("this node stops while writes are in flight: their clients do not learn the outcome");
         }
     }
@@ -268,11 +268,13 @@ impl WritePath {
         let propose = async {
             let mut reason = uncertain.clone();
             while retry.pause(reason).await.is_ok() {
+                probe!("writes: a write with an unknown outcome is proposed again");
                 reason = match self.attempt_write(&command, &retry, stopwatch).await {
                     AttemptResult::Done((log_id, Some(response))) => return Some(Written { log_id, response }),
                     // This attempt was a duplicate. Once this node has applied it, the original's response is known,
                     // unless a snapshot replaced the original: then the response is lost.
                     AttemptResult::Done((log_id, None)) => {
+                        probe!("writes: a retry is applied as a duplicate");
                         let _ = self.ctx.wait_applied(log_id, retry.left()).await;
                         return None;
                     }
@@ -286,6 +288,7 @@ impl WritePath {
             Select2::First(written) | Select2::Second(Some(written)) => Ok(written),
             // The write may have been applied at the last moment.
             Select2::Second(None) => {
+                probe!("writes: the retries of an unknown outcome end without a response");
                 let written = local.wait_applied().now_or_never();
                 written.ok_or_else(|| WriteError::Unknown(self.space.uncommitted_reason(uncertain)))
             }

@@ -7,9 +7,7 @@ use quorate_core::Command;
 
 use super::WritePath;
 use crate::platform::{AsyncRuntime, Runtime};
-
-/// While the store's commits lag, a tick is postponed by this many heartbeat intervals.
-const POSTPONED_MAX: u32 = 16;
+use crate::tuning::node::PROPOSALS;
 
 impl WritePath {
     /// While this node leads: records quorum confirmations, and proposes a tick when one is due.
@@ -18,7 +16,9 @@ impl WritePath {
         let mut postponed = 0;
         while watch.wait_until(|state| state.is_leader).await.is_ok() {
             let due = self.leaders.advance_time();
-            postponed = if due.is_some() && self.commits_lag() { (postponed + 1) % POSTPONED_MAX } else { 0 };
+            let postpones =
+                due.is_some() && self.commits_lag() && !PROPOSALS.tick_postponed_max.is_reached_by(postponed + 1);
+            postponed = if postpones { postponed + 1 } else { 0 };
             if let Some(term) = due.filter(|_| postponed == 0)
                 && !self.is_ticking.swap(true, Ordering::AcqRel)
             {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_core::wire::{AppendRequest, Reason};
-use quorate_core::{Entry, NodeId, Payload};
+use quorate_core::{Entry, NodeId, Payload, probe};
 
 use crate::node::Node;
 use crate::node::context::NodeContext;
@@ -101,6 +101,7 @@ impl SpaceTracker {
             self.dropped_commands.store(first.is_some(), Ordering::Relaxed);
         }
         let Some(first) = first else { return false };
+        probe!("full disk: a follower rejects the commands of an append");
         request.entries.truncate(first);
         true
     }
