@@ -13,8 +13,13 @@ use quorate_sim::plan::{PlanError, RunPlan};
 /// A seed draws one of these as the share of knobs that it changes. Some seeds run with the production values.
 const CHANGED_PER_MILLE: [u32; 5] = [0, 100, 300, 500, 800];
 
-/// The knobs of all production crates.
+/// The knobs of the production crates, and the settings of a node that a plan sets in the same way.
 pub fn all() -> Vec<KnobSpec> {
+    [of_production(), quorate_sim::knobs()].concat()
+}
+
+/// The knobs of the production crates.
+pub fn of_production() -> Vec<KnobSpec> {
     let crates = [
         quorate_core::tuning::knobs(),
         quorate_kv::tuning::knobs(),

@@ -17,7 +17,7 @@ const MARKED: &str = include_str!(concat!(env!("OUT_DIR"), "/probes.txt"));
 
 /// The marked branches, and both sides of every knob.
 pub fn all() -> Vec<&'static str> {
-    MARKED.lines().chain(knobs::all().into_iter().flat_map(|knob| knob.probes)).collect()
+    MARKED.lines().chain(knobs::of_production().into_iter().flat_map(|knob| knob.probes)).collect()
 }
 
 /// The probes that no run has hit.
@@ -47,7 +47,7 @@ mod tests {
     #[test]
     fn probe_without_a_hit_is_missed() {
         let marked = MARKED.lines().next().expect("the production code has probes");
-        let [_, beyond] = knobs::all()[0].probes;
+        let [_, beyond] = knobs::of_production()[0].probes;
         let mut stats = Stats { reached: all().into_iter().map(|probe| (probe, 1)).collect(), ..Stats::default() };
         assert!(missed(&stats).is_empty());
         stats.reached.remove(marked);

@@ -203,6 +203,10 @@ pub mod timeline;
 #[cfg(madsim)]
 mod trace;
 
+// For the tests of Quorate itself: it may change in any release.
+#[cfg(madsim)]
+#[doc(hidden)]
+pub use cluster::config::knobs;
 #[cfg(madsim)]
 pub use quorate_check::random::SplitMix;
 #[cfg(madsim)]

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod boot;
+pub(crate) mod config;
 mod copied_disks;
 mod failed_log;
 mod foreign_machines;
@@ -18,11 +19,8 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftLogReader, storage::RaftLogStorage};
 use openraft_rt::AsyncRuntime;
 use quorate::NodeConfig;
-use quorate::inside::store::Thresholds;
 use quorate_check::history::Violation;
 use quorate_check::raft::LogEntry;
-use quorate_core::bootstrap::InitialCluster;
-use quorate_core::config::Timing;
 use quorate_core::{FEATURE_LEVEL, StateMachine};
 
 use crate::fault_model::{DATA_DIR, ExitCause, FaultModel, has_cluster, has_fatal_failure};
@@ -203,7 +201,7 @@ impl SimCluster {
             }
             SimMember {
                 machine,
-                config: config(plan, n),
+                config: config::of_node(plan, n),
                 live: Arc::default(),
                 boots: 0,
                 stopped: Arc::default(),
@@ -595,57 +593,5 @@ impl SimCluster {
     /// How many boots there were beyond the first of each machine.
     pub fn restarts(&self) -> u64 {
         self.members.iter().map(|member| member.boots.saturating_sub(1)).sum()
-    }
-}
-
-fn config(plan: &RunPlan, number: u32) -> NodeConfig {
-    let addr = |n: u32| format!("n{n}:2380");
-    let members: BTreeMap<_, _> = (1..=plan.nodes).map(|n| (format!("n{n}"), vec![addr(n)])).collect();
-    let name = format!("n{number}");
-    let config = if plan.setup.memory { NodeConfig::in_memory(&name) } else { NodeConfig::durable(&name, DATA_DIR) };
-    let mut config = config.listen(addr(number)).advertise(addr(number));
-    if number > plan.nodes || (plan.setup.others_join && number > 1) {
-        config.join = members.values().flatten().cloned().collect();
-    }
-    let members = if plan.setup.others_join { BTreeMap::new() } else { members };
-    config.initial_cluster = InitialCluster { token: "simulated".to_owned(), members };
-    config.bootstrap_grace = Duration::from_secs(1);
-    config.api_addrs = vec![format!("n{number}:8080")];
-    let heartbeat = plan.setup.heartbeat_ms;
-    config.timing = Timing::new(heartbeat, 5 * heartbeat, 10 * heartbeat).expect("the ratios are valid");
-    config.request_timeout = Duration::from_secs(3);
-    config.compaction.snapshot_every_entries = plan.setup.snapshot_every_entries;
-    config.compaction.keep_entries = plan.setup.keep_entries;
-    if plan.setup.log_kib_max > 0 {
-        config.compaction.log_bytes_max = (plan.setup.log_kib_max as usize) << 10;
-    }
-    config.reserve_bytes = 1 << 20;
-    // Fewer than the clients of many runs, so that some must wait. That would keep a crowd from writing during a slow
-    // command.
-    if plan.maintenance() != Some(Maintenance::SlowCommand) {
-        config.writes_in_flight_max = 3;
-    }
-    config.command_bytes_max = 64 << 10;
-    config.transport.append_bytes_max = 64 << 10;
-    config.transport.stream_bytes_max = 256 << 10;
-    config.log.options.segment_bytes = plan.setup.segment_kib << 10;
-    config.log.cache_bytes = plan.setup.cache_bytes;
-    config.store.cache_bytes = plan.setup.store_cache_bytes;
-    if plan.setup.dirty_kib_max > 0 {
-        config.store.dirty_bytes_max = plan.setup.dirty_kib_max << 10;
-    }
-    config.store_thresholds = store_thresholds(plan.seed);
-    config
-}
-
-/// Small enough that ordinary runs split values, close and remove files, split buckets and rewrite stores.
-fn store_thresholds(seed: u64) -> Thresholds {
-    let one_of = |digit: u32, choices: [u64; 3]| choices[(seed / 3_u64.pow(digit) % 3) as usize];
-    Thresholds {
-        tail_bytes_min: one_of(0, [1, 4, 32]) as usize,
-        file_bytes: one_of(1, [64, 8 << 10, 64 << 10]),
-        bucket_rows: one_of(2, [1, 4, 16]),
-        garbage_bytes_min: one_of(3, [16 << 10, 64 << 10, 256 << 10]),
-        step_bytes: one_of(4, [4 << 10, 16 << 10, 64 << 10]),
     }
 }

@@ -68,8 +68,8 @@ pub struct RunPlan {
     /// The node settings.
     #[serde(default)]
     pub setup: NodeSetup,
-    /// Internal thresholds of Quorate that differ from production, by name; durations are in milliseconds. The names may
-    /// change in any release. [`RunPlan::draw`] sets none.
+    /// Internal thresholds of Quorate that differ from production, by name; durations are in milliseconds. The names
+    /// may change in any release. [`RunPlan::draw`] sets none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub knobs: BTreeMap<String, u64>,
     /// The client workload.
