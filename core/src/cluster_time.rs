@@ -21,8 +21,8 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 
-/// Time that no command has recorded is lost with the leader. While a deadline is pending, this bounds the loss.
-const TICK_INTERVAL_NS: u64 = 10_000_000_000;
+use crate::probe;
+use crate::tuning::CLUSTER_TIME;
 
 /// The cluster time at some entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl ClusterTime {
     /// has not recorded the time for the tick interval.
     pub fn is_due(self, deadline: Duration, term: u64, led_ns: u64) -> bool {
         let now = self.after(term, led_ns);
-        now.now() >= deadline || now.now_ns - self.now_ns >= TICK_INTERVAL_NS
+        now.now() >= deadline || CLUSTER_TIME.tick_interval.is_reached_by(now.now() - self.now())
     }
 
     /// The same time in a log whose last applied entry has the term `last`. A restored cluster restarts its terms.
@@ -104,6 +104,7 @@ impl LeaderClock {
             *self = Self { term, led: Duration::ZERO, last_read: now, confirmed: now };
         }
         let up_to = now.min(self.confirmed.saturating_add(validity));
+        probe!("cluster time: the clock of an unconfirmed leader stops", up_to < now);
         self.led += up_to.saturating_sub(self.last_read);
         self.last_read = self.last_read.max(now);
         u64::try_from(self.led.as_nanos()).unwrap_or(u64::MAX)

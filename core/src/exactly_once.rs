@@ -21,6 +21,7 @@ use std::ops::Range;
 
 use bytes::{Buf, Bytes};
 
+use crate::probe;
 use crate::types::{NodeId, Stamp};
 
 /// Which writes a replica has applied.
@@ -53,6 +54,7 @@ impl NodeWrites {
             last.end = last.end.max(new.end);
             return;
         }
+        probe!("exactly once: a write fills a gap", self.done.last().is_some_and(|last| last.start == new.end));
         let from = self.done.partition_point(|range| range.end < new.start);
         let to = self.done.partition_point(|range| range.start <= new.end);
         let touched = &self.done[from..to];
@@ -76,6 +78,7 @@ impl AppliedWrites {
             *origin = NodeWrites { boot_epoch: stamp.boot_epoch, done: Vec::new() };
         }
         if origin.is_done(stamp.number) {
+            probe!("exactly once: a duplicate write is ignored");
             return false;
         }
         origin.add(0..stamp.oldest.min(stamp.number));

@@ -2,12 +2,11 @@
 
 use prost::Message;
 
+use crate::tuning::MEMBERSHIP;
 use crate::types::ClusterId;
 
 /// After this many hours a single node counts as in use. Members that were down together return sooner.
 const DOUBT_HOURS_MAX: u32 = 12;
-/// The most addresses that are stored, unless one member reports more.
-const ADDRS_MAX: usize = 64;
 
 /// A report that a cluster expects one of its lost members at this node's address.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -33,7 +32,7 @@ impl Claim {
     pub fn learn(&mut self, peer_addrs: &[String]) {
         let mut merged: Vec<_> = peer_addrs.iter().filter(|addr| !self.peer_addrs.contains(addr)).cloned().collect();
         merged.append(&mut self.peer_addrs);
-        merged.truncate(ADDRS_MAX.max(peer_addrs.len()));
+        merged.truncate(MEMBERSHIP.claim_addrs_max.limit(merged.len()).max(peer_addrs.len()));
         self.peer_addrs = merged;
     }
 }

@@ -24,6 +24,8 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use crate::probe;
+
 /// [`File::read_at`] fails after this many consecutive empty reads before the end of the file.
 const EMPTY_READS_MAX: u32 = 100;
 
@@ -56,6 +58,7 @@ pub trait File: Debug + Send + Sync + 'static {
                 Err(e) => return Err(e),
             };
             retries += 1;
+            probe!("disk: a read that returned nothing is retried");
             if retries == EMPTY_READS_MAX {
                 return Err(io::Error::other(format!("{retries} reads at offset {at} returned no data: {why}")));
             }

@@ -1,5 +1,7 @@
 //! Log compaction: how many entries are purged.
 
+use crate::probe;
+
 /// The prefix of a log that its own node no longer needs. Numbers are indexes of last entries; `None` means no entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Purgeable {
@@ -22,6 +24,7 @@ impl Purgeable {
 
     /// The last index to purge, given the first that a follower still needs. A need at or below `must` is ignored.
     pub fn up_to(self, needed: Option<u64>) -> Option<u64> {
+        probe!("purge: a follower holds entries back", needed > self.must && needed <= self.may);
         let needed = needed.filter(|first| Some(*first) > self.must);
         needed.map_or(self.may, |first| self.may.min(first.checked_sub(1))).max(self.must)
     }

@@ -7,15 +7,9 @@ use super::format::{
     padded_len,
 };
 use super::record::{self, Base, Record};
+use crate::probe;
+use crate::tuning::WAL;
 use crate::types::LogId;
-
-/// Zeros are written ahead of the batches, 1/16 of a segment at a time. The first sync of preallocated space must mark
-/// it as written, which is a third of its cost on most file systems. With one entry per batch, fewer than one batch in
-/// 200 writes zeros, so the 99th percentile is unaffected. Off on a full disk: see [`LogWriter::zero_ahead`].
-const ZEROED_DIVISOR: u64 = 16;
-/// Zeros double the write volume, so none are written while the average batch is larger than this: such batches need
-/// few syncs, whose time is dominated by the data.
-const ZEROED_BATCH_BYTES_MAX: u64 = 4 * BLOCK_BYTES;
 
 /// Sizes, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -288,6 +282,7 @@ impl LogWriter {
         let segment = self.segment;
         let offset = self.offset;
         let highest = entries.iter().map(|(_, id, ..)| id.index).max();
+        probe!("wal: a batch and its seal exactly fill a segment", offset + len + BLOCK_BYTES == self.segment_len);
         let known = self.segments.entry(segment).or_default();
         *known = (*known).max(highest);
         placed.extend(entries.into_iter().map(|(ticket, id, start, len, crc)| {
@@ -336,6 +331,7 @@ impl LogWriter {
         self.offset = BLOCK_BYTES;
         self.zeroed = 0;
         self.segment_len = self.options.segment_bytes.min(SEGMENT_BYTES_MAX).max(4 * BLOCK_BYTES + len);
+        probe!("wal: an oversized batch gets a longer segment", self.segment_len > self.options.segment_bytes);
         if previous_segment > 0 {
             steps.push(WriteStep::Trim { segment: previous_segment, len: self.base.previous_end });
         }
@@ -368,9 +364,9 @@ impl LogWriter {
         assert!(offset.is_multiple_of(BLOCK_BYTES), "a batch starts at a block boundary");
         assert!(self.offset <= self.segment_len, "a batch ends within the preallocated space");
         self.batch_bytes = (7 * self.batch_bytes + bytes.len() as u64) / 8;
-        if self.offset > self.zeroed {
-            let are_small = self.batch_bytes <= ZEROED_BATCH_BYTES_MAX;
-            let part = if self.zeroes_ahead && are_small { self.segment_len / ZEROED_DIVISOR } else { 0 };
+        if WAL.zeroed_divisor.record(self.offset > self.zeroed) {
+            let are_small = !WAL.zeroed_batch_bytes_max.is_exceeded_by(self.batch_bytes);
+            let part = if self.zeroes_ahead && are_small { self.segment_len / WAL.zeroed_divisor.get() } else { 0 };
             let ahead = part.next_multiple_of(BLOCK_BYTES);
             self.zeroed = (self.offset + ahead).min(self.segment_len);
             bytes.resize((self.zeroed - offset) as usize, 0);

@@ -26,6 +26,7 @@ pub mod retry;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::tuning::MEMBERSHIP;
 use crate::types::{Member, Membership, NodeId};
 use crate::wire::{MemberErrorKind, MembershipError};
 
@@ -35,7 +36,7 @@ use crate::wire::{MemberErrorKind, MembershipError};
 pub use crate::compat::membership::*;
 
 /// A learner has caught up when it lacks at most this many entries.
-pub const CAUGHT_UP_ENTRIES: u64 = 256;
+pub const CAUGHT_UP_ENTRIES: u64 = MEMBERSHIP.caught_up_entries.default;
 
 /// The leader's view of one member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,7 +52,7 @@ pub struct MemberProgress {
 impl MemberProgress {
     /// Whether the member could become a voter now.
     fn is_ready(self) -> bool {
-        self.reachable && self.behind.is_some_and(|entries| entries <= CAUGHT_UP_ENTRIES)
+        self.reachable && self.behind.is_some_and(|entries| !MEMBERSHIP.caught_up_entries.is_exceeded_by(entries))
     }
 }
 

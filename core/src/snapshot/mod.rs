@@ -43,10 +43,12 @@ pub use manifest::Manifest;
 pub use resume::ResumePoint;
 
 use crate::format_version::newer_format;
+use crate::probe;
+use crate::tuning::SNAPSHOT;
 
 /// A chunk is closed once its body has at least this many bytes, so it exceeds this by at most one pair. A longer value
 /// is split into pieces of this length.
-pub const CHUNK_BYTES: usize = 256 * 1024;
+pub const CHUNK_BYTES: usize = SNAPSHOT.chunk_bytes.default;
 
 /// The longest key in bytes: every chunk must fit into a frame.
 pub const KEY_BYTES_MAX: usize = 15 * 1024 * 1024;
@@ -63,6 +65,11 @@ pub const TRAILER_BYTES: usize = 40;
 const CHUNK_MAGIC: [u8; 4] = *b"QSNC";
 const TRAILER_MAGIC: [u8; 4] = *b"QSNT";
 const PAIR_HEADER_BYTES: usize = 8;
+
+/// A chunk below [`CHUNK_BYTES`] has at least the bytes of all earlier chunks, divided by this.
+const GROWTH_DIVISOR: u64 = 8;
+/// The most pieces below [`CHUNK_BYTES`] that a value is split into.
+const SMALL_PIECES_MAX: usize = 4;
 
 /// Why bytes are not a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -199,14 +206,24 @@ impl ChunkWriter {
         if key.len() > KEY_BYTES_MAX {
             return Err(SnapshotError::TooLarge);
         }
+        let piece_bytes = self.chunk_bytes().max(value.len().div_ceil(SMALL_PIECES_MAX).min(CHUNK_BYTES));
+        probe!("snapshot: a value is split across chunks", value.len() > piece_bytes);
         let mut rest = value;
-        while rest.len() > CHUNK_BYTES {
-            let (piece, after) = rest.split_at(CHUNK_BYTES);
+        while rest.len() > piece_bytes {
+            let (piece, after) = rest.split_at(piece_bytes);
             self.put(key, piece)?;
             self.cut.push_back((self.body.split(), std::mem::take(&mut self.pairs)));
             rest = after;
         }
+        probe!("snapshot: a value exactly fills its last piece", rest.len() == piece_bytes);
         self.put(key, rest)
+    }
+
+    /// The size of the next chunk, which in production is always [`CHUNK_BYTES`]. The simulator's chunks start smaller
+    /// and grow: so they split values of any length, but a large state still takes few round trips.
+    fn chunk_bytes(&self) -> usize {
+        let grown = (self.tally.bytes / GROWTH_DIVISOR).min(CHUNK_BYTES as u64);
+        SNAPSHOT.chunk_bytes.get().max(grown as usize)
     }
 
     fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), SnapshotError> {
@@ -222,7 +239,7 @@ impl ChunkWriter {
 
     /// Whether a chunk is complete, so that [`ChunkWriter::finish_chunk`] should be called.
     pub fn is_full(&self) -> bool {
-        !self.cut.is_empty() || self.body.len() >= CHUNK_BYTES
+        !self.cut.is_empty() || SNAPSHOT.chunk_bytes.record(self.body.len() >= self.chunk_bytes())
     }
 
     /// Closes the oldest chunk and returns it encoded; `None` if there is no pair.
@@ -334,6 +351,8 @@ pub struct ChunkVerifier {
     last_key: Option<Bytes>,
     /// A pair whose value continues in the next chunk: its key, and the pieces so far.
     partial: Option<(Bytes, Vec<Bytes>)>,
+    /// Whether the transfer was ever interrupted within a value.
+    was_cut_off: bool,
 }
 
 impl ChunkVerifier {
@@ -346,6 +365,7 @@ impl ChunkVerifier {
         if sequence != self.tally.chunks {
             return Err(SnapshotError::Inconsistent("a chunk is missing, duplicated or out of order"));
         }
+        probe!("snapshot: a transfer resumes within a value", self.was_cut_off);
         let is_one_piece = is_cut && pairs.len() == 1;
         let (first, piece) = pairs.first_mut().expect("a chunk has a pair");
         if let Some((key, mut pieces)) = self.partial.take() {
@@ -354,10 +374,12 @@ impl ChunkVerifier {
             }
             pieces.push(piece.clone());
             if is_one_piece {
+                probe!("snapshot: a value spans more than two chunks");
                 pairs.clear();
                 self.partial = Some((key, pieces));
             } else {
                 *piece = pieces.concat().into();
+                probe!("snapshot: a chunk ends one split value and begins another", is_cut);
             }
         } else if self.last_key.as_ref().is_some_and(|last| last >= first) {
             return Err(SnapshotError::Inconsistent("keys are out of order across chunks"));
@@ -382,6 +404,7 @@ impl ChunkVerifier {
     /// The point at which a stateless sender can resume; `None` if it must send everything. Drops an incomplete value,
     /// which is sent again.
     pub fn resume(&mut self) -> Option<ResumePoint> {
+        self.was_cut_off |= self.partial.is_some();
         self.partial = None;
         self.last_key.clone().map(|after| ResumePoint { tally: self.tally, after })
     }

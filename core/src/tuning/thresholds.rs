@@ -1,6 +1,53 @@
 //! The thresholds of this crate.
 
-/// The knobs of this module.
-pub fn knobs() -> Vec<crate::tuning::KnobSpec> {
-    Vec::new()
+use std::time::Duration;
+
+use super::knob::secs;
+
+crate::tuning! {
+    /// Snapshots and backups.
+    pub const SNAPSHOT: SnapshotTuning = "snapshot" {
+        /// The size at which a chunk is closed, and the length of the pieces of a longer value. Below the default it is
+        /// only the size of the first chunks: see `ChunkWriter::chunk_bytes`.
+        chunk_bytes: usize = 256 << 10, drawn 8..=4 << 10;
+    }
+
+    /// The WAL writer.
+    pub const WAL: WalTuning = "wal" {
+        /// Zeros are written ahead of the batches, a segment divided by this at a time. The first sync of preallocated
+        /// space must mark it as written, which is a third of its cost on most file systems. With one entry per batch,
+        /// fewer than one batch in 200 writes zeros, so the 99th percentile is unaffected.
+        zeroed_divisor: u64 = 16, drawn 4..=64;
+        /// Zeros double the write volume, so none are written while the average batch is larger than this: such batches
+        /// need few syncs, whose time is dominated by the data.
+        zeroed_batch_bytes_max: u64 = 16 << 10, drawn 4 << 10..=32 << 10;
+    }
+
+    /// The job queue of a disk worker.
+    pub const DISK_JOBS: DiskJobsTuning = "disk_jobs" {
+        /// How many low-priority jobs stay ahead of each high-priority job, to prevent starvation.
+        low_ahead_max: usize = 2, drawn 1..=4;
+    }
+
+    /// The members of a cluster.
+    pub const MEMBERSHIP: MembershipTuning = "membership" {
+        /// A member has caught up when it lacks at most this many entries. It must exceed the ticks that are in flight
+        /// to a slow member, which would otherwise never catch up.
+        caught_up_entries: u64 = 256, drawn 16..=64;
+        /// The most addresses that a claim stores, unless one member reports more.
+        claim_addrs_max: usize = 64, drawn 2..=8;
+    }
+
+    /// The cluster time.
+    pub const CLUSTER_TIME: ClusterTimeTuning = "cluster_time" {
+        /// Time that no command has recorded is lost with the leader. While a deadline is pending, a tick after this
+        /// interval bounds the loss.
+        tick_interval: Duration = secs(10), drawn secs(1)..=secs(4);
+    }
+
+    /// The encoding of messages to peers.
+    pub const WIRE: WireTuning = "wire" {
+        /// Byte strings below this length are copied: a copy is then cheaper than one more slice to send.
+        copy_bytes_max: usize = 1024, drawn 1..=128;
+    }
 }

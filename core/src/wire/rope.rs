@@ -4,8 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
-/// Byte strings below this length are copied: a copy is then cheaper than one more slice to send.
-const COPY_BYTES_MAX: usize = 1024;
+use crate::tuning::WIRE;
 
 /// A message under construction.
 #[derive(Debug, Default)]
@@ -42,11 +41,11 @@ impl Rope {
 
     /// Appends raw bytes, without copying large ones.
     pub(super) fn bytes(&mut self, bytes: &Bytes) -> &mut Self {
-        if bytes.len() < COPY_BYTES_MAX {
-            self.tail.extend_from_slice(bytes);
-        } else {
+        if WIRE.copy_bytes_max.is_reached_by(bytes.len()) {
             self.parts.push(std::mem::take(&mut self.tail).into());
             self.parts.push(bytes.clone());
+        } else {
+            self.tail.extend_from_slice(bytes);
         }
         self
     }

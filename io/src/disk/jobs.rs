@@ -5,6 +5,7 @@ use std::fmt;
 
 use futures_channel::oneshot;
 use quorate_core::disk::{Disk, Step, Wake, Worker};
+use quorate_core::tuning::DISK_JOBS;
 
 use super::panic::{WorkerPanic, report_panic};
 use crate::platform::{DynDisk, DynWake};
@@ -28,9 +29,6 @@ pub(crate) enum Priority {
     High,
 }
 
-/// How many low-priority jobs stay ahead of each high-priority job, to prevent starvation.
-const LOW_AHEAD_MAX: usize = 2;
-
 struct JobQueue {
     jobs: VecDeque<DiskJob>,
     /// The low-priority jobs that follow `jobs`.
@@ -47,7 +45,7 @@ impl JobQueue {
         let ahead = match priority {
             Priority::Low => return self.low.push_back(job),
             Priority::Normal => self.low.len(),
-            Priority::High => self.low.len().min(LOW_AHEAD_MAX),
+            Priority::High => DISK_JOBS.low_ahead_max.limit(self.low.len()),
         };
         self.jobs.extend(self.low.drain(..ahead));
         self.jobs.push_back(job);

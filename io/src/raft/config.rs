@@ -5,6 +5,8 @@ use openraft::{Config, SnapshotPolicy};
 use quorate_core::NodeId;
 use quorate_core::config::Timing;
 
+use crate::tuning::storage::REPLICATION;
+
 /// Log compaction: when snapshots are taken, and how much of the log is retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactionConfig {
@@ -56,7 +58,7 @@ pub fn raft_config(id: NodeId, timing: &Timing, compaction: &CompactionConfig, q
         // openraft would purge entries that the receiver of a snapshot needs next, and then send another snapshot,
         // repeatedly. So the node purges the log itself: see `node/disk/compaction.rs`.
         max_in_snapshot_log_to_keep: u64::MAX,
-        max_payload_entries: 1024,
+        max_payload_entries: REPLICATION.entries_max.get(),
         // openraft's core takes no requests, heartbeats included, while its state machine or notification channel is
         // full. So they must never fill: `node/writes/backlog.rs` bounds the apply backlog. Unused capacity takes no
         // memory.

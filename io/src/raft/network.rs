@@ -44,6 +44,7 @@ use crate::store::ApplyState;
 use crate::transport::{
     CallError, NotSentReason, PeerClient, PeerTarget, SnapshotStream, UnknownReason, check_response,
 };
+use crate::tuning::storage::REPLICATION;
 
 /// Creates openraft's clients for other members.
 pub(crate) struct NetworkFactory {
@@ -159,6 +160,8 @@ fn unexpected() -> RPCError<Types> {
 
 /// Converts openraft's request to ours. Copies no command bytes.
 fn append_from(rpc: &AppendEntriesRequest<Types>) -> AppendRequest {
+    // openraft applies this limit.
+    REPLICATION.entries_max.record(rpc.entries.len() as u64 == REPLICATION.entries_max.get());
     AppendRequest {
         vote: vote_from(&rpc.vote),
         prev: rpc.prev_log_id.as_ref().map(log_id_from),

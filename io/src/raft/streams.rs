@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use openraft_rt::Instant;
+use quorate_core::probe;
 use quorate_core::{LogId, NodeId};
 
 use crate::platform::Moment;
 use crate::sync::lock;
+use crate::tuning::storage::REPLICATION;
 
-/// The minimum retention of a follower's entries after its stream ends: it may only have lost its connection.
-const RETAIN_FOR: Duration = Duration::from_millis(500);
 /// A follower counts as down after this many missed heartbeats.
 const HEARTBEATS: u32 = 3;
 
@@ -64,7 +64,7 @@ fn next_index(last: Option<LogId>) -> u64 {
 impl AppendStreams {
     /// `heartbeat` is the leader's heartbeat interval.
     pub(crate) fn new(heartbeat: Duration) -> Self {
-        let retain_for = RETAIN_FOR.max(heartbeat.saturating_mul(HEARTBEATS));
+        let retain_for = REPLICATION.retain_for.get().max(heartbeat.saturating_mul(HEARTBEATS));
         Self(Arc::new(Mutex::new(FollowerTable { retain_for, opened: 0, by_id: BTreeMap::new() })))
     }
 
@@ -92,7 +92,8 @@ impl AppendStreams {
     /// The first index after `purged` that a live or recently seen follower needs.
     pub(crate) fn first_needed(&self, purged: Option<u64>) -> Option<u64> {
         let followers = lock(&self.0);
-        let is_alive = |it: &&FollowerProgress| it.is_active() || it.last_contact.elapsed() < followers.retain_for;
+        let is_expired = |at: Moment| REPLICATION.retain_for.record(at.elapsed() >= followers.retain_for);
+        let is_alive = |it: &&FollowerProgress| it.is_active() || !is_expired(it.last_contact);
         followers.by_id.values().filter(is_alive).map(|it| it.next).filter(|next| Some(*next) > purged).min()
     }
 
@@ -106,6 +107,7 @@ impl AppendStreams {
         let mut too_slow = Vec::new();
         for (to, progress) in &mut lock(&self.0).by_id {
             if Some(progress.next) > purged && progress.next <= up_to {
+                probe!("replication: a purge ends the stream of a slow follower", progress.is_active());
                 too_slow.extend(progress.is_active().then_some(*to));
                 progress.end = None;
             }
@@ -150,11 +152,11 @@ mod tests {
         let streams = AppendStreams::new(Duration::ZERO);
         let (open, mut ended) = streams.open(FOLLOWER, at(4));
         open.record_match(at(7));
-        std::thread::sleep(RETAIN_FOR);
+        std::thread::sleep(REPLICATION.retain_for.get());
         assert_eq!((streams.first_needed(at(7).map(|id| id.index)), streams.first_needed(Some(8))), (Some(8), None));
         drop(open);
         assert_eq!(streams.first_needed(None), Some(8), "it may connect again");
-        std::thread::sleep(RETAIN_FOR);
+        std::thread::sleep(REPLICATION.retain_for.get());
         // The follower stays unreachable despite retries.
         let (open, _ended) = streams.open(FOLLOWER, at(7));
         assert_eq!((streams.first_needed(None), streams.end(None, 7)), (None, vec![]));

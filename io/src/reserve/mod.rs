@@ -20,6 +20,7 @@ use std::sync::{Arc, Mutex};
 use std::{fmt, io};
 
 use quorate_core::disk::{Disk, File, OpenMode};
+use quorate_core::probe;
 
 use crate::platform::{DynDisk, DynFile};
 use crate::sync::{CountGuard, lock};
@@ -214,6 +215,7 @@ impl Reserve {
                 Err(error) if is_full(&error) => {
                     self.mark_full();
                     on_full();
+                    probe!("reserve: a write that must succeed spends the reserve");
                     if !self.release_chunk()? {
                         let text = format!(
                             "{error}; the reserve is used up: free {} bytes, or, if they are free, inodes (df -i)",
@@ -235,6 +237,7 @@ impl Reserve {
         if self.remaining() < self.inner.bytes / 2 + self.chunk_bytes() {
             return Ok(false);
         }
+        probe!("reserve: a commit borrows a chunk");
         self.release_chunk()
     }
 

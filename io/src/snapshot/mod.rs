@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::{fmt, io};
 
 use bytes::Bytes;
+use quorate_core::probe;
 use quorate_core::snapshot::{ChunkVerifier, ChunkWriter, Manifest, ResumePoint, Trailer};
 use quorate_core::state_keys::is_machine_key;
 use quorate_core::{Digest, Layout};
@@ -94,6 +95,7 @@ impl ChunkReader {
 
     /// Skips what the receiver already has, up to `point`.
     pub fn resume_from(&mut self, point: ResumePoint) {
+        probe!("snapshot: a sender resumes a transfer");
         self.writer = ChunkWriter::resume(point.tally);
         self.pairs = BaseScan::new(self.base().clone(), Some(point.after));
     }

@@ -1,7 +1,7 @@
 //! Resumable snapshot transfers: the state kept after an interruption, and progress logging.
 //! `transport/snapshot.rs` sends and receives the chunks.
 //!
-//! A transfer has only an idle timeout. If it is retried within [`RESUME_TTL`], it resumes where it stopped:
+//! A transfer has only an idle timeout. If it is retried soon enough, it resumes where it stopped:
 //!
 //! ```text
 //!   sender    SnapshotSends: the view that was sent, and the log entries after it (`node/disk/compaction.rs`);
@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use openraft_rt::Instant;
+use quorate_core::probe;
 use quorate_core::snapshot::{Manifest, ResumePoint};
 use quorate_core::{LogId, NodeId};
 
@@ -26,13 +27,7 @@ use crate::platform::Moment;
 use crate::snapshot::SnapshotReceiver;
 use crate::store::{ApplyState, BaseView};
 use crate::sync::lock;
-
-/// How long both sides keep their part of an interrupted transfer.
-const RESUME_TTL: Duration = Duration::from_secs(60);
-
-/// The longest expected time from openraft's request for a snapshot until it is sent, and from its arrival until the
-/// receiver gets the following entries.
-const OFFER_TTL: Duration = Duration::from_secs(3);
+use crate::tuning::storage::SNAPSHOT_TRANSFER;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -125,7 +120,8 @@ impl SnapshotSends {
 
     /// The first entry after `purged` that a receiver of one of these snapshots needs, or may still need.
     pub(crate) fn first_needed(&self, purged: Option<u64>) -> Option<u64> {
-        let offered = lock(&self.offered).filter(|(at, _)| at.elapsed() < OFFER_TTL).map(|(_, next)| next);
+        let is_recent = |(at, _): &SnapshotOffer| !SNAPSHOT_TRANSFER.offer_ttl.is_reached_by(at.elapsed());
+        let offered = lock(&self.offered).filter(is_recent).map(|(_, next)| next);
         let all = lock(&self.snapshots);
         all.iter().map(SentSnapshot::first_needed).chain(offered).filter(|first| Some(*first) > purged).min()
     }
@@ -137,6 +133,7 @@ impl SnapshotSends {
         let overtaken = all.iter_mut().filter(|sent| !sent.overtaken && sent.first_needed() <= up_to);
         let overtaken = overtaken.map(|sent| {
             sent.overtaken = true;
+            probe!("snapshot: a purge overtakes a transfer");
             (sent.to, sent.interrupted_at.is_none())
         });
         let receivers = overtaken.filter(|(_, is_sent)| *is_sent).map(|(to, _)| to).collect();
@@ -159,7 +156,7 @@ impl SnapshotSends {
 
     /// Forgets snapshots that were interrupted too long ago.
     pub(crate) fn expire(&self) {
-        lock(&self.snapshots).retain(|sent| sent.interrupted_at.is_none_or(|at| at.elapsed() < RESUME_TTL));
+        lock(&self.snapshots).retain(|sent| sent.interrupted_at.is_none_or(|at| !is_expired(at)));
     }
 }
 
@@ -202,6 +199,11 @@ impl Drop for SendGuard {
     }
 }
 
+/// Whether a transfer that was interrupted at this time can no longer resume.
+fn is_expired(interrupted_at: Moment) -> bool {
+    SNAPSHOT_TRANSFER.resume_ttl.is_reached_by(interrupted_at.elapsed())
+}
+
 /// A store's partially received snapshot. Clones share it.
 #[derive(Clone)]
 pub(crate) struct PartialSnapshots(Arc<Mutex<PartialState>>);
@@ -238,10 +240,12 @@ impl PartialSnapshots {
     /// Takes the receiver of this snapshot if there is one, and abandons any other.
     pub(crate) fn take(&self, from: NodeId, manifest: &Manifest) -> Option<SnapshotReceiver> {
         let partial = lock(&self.0).partial.take()?;
-        (partial.from == from && partial.receiver.manifest() == manifest).then_some(partial.receiver)
+        let is_same = partial.from == from && partial.receiver.manifest() == manifest;
+        probe!("snapshot: a partial snapshot is abandoned for another", !is_same);
+        is_same.then_some(partial.receiver)
     }
 
-    /// Keeps a resumable receiver for up to [`RESUME_TTL`].
+    /// Keeps a resumable receiver until it expires.
     fn park(&self, from: NodeId, mut receiver: SnapshotReceiver) {
         if receiver.resume().is_some() {
             let partial = PartialSnapshot { from, receiver, since: Moment::now() };
@@ -260,6 +264,7 @@ impl PartialSnapshots {
         state.senders.retain(|(_, cancel)| !cancel.is_canceled());
         let earlier = state.senders.iter().position(|(node, _)| *node == from);
         if let Some(earlier) = earlier {
+            probe!("snapshot: an attempt cancels one whose connection was lost unnoticed");
             let cancel = state.senders.swap_remove(earlier);
             drop(state);
             drop(cancel);
@@ -279,7 +284,7 @@ impl PartialSnapshots {
     /// Deletes an expired partial snapshot; with `all`, any partial snapshot.
     pub(crate) fn expire(&self, all: bool) {
         let mut state = lock(&self.0);
-        let old = state.partial.take_if(|partial| all || partial.since.elapsed() >= RESUME_TTL);
+        let old = state.partial.take_if(|partial| all || is_expired(partial.since));
         // Dropping a receiver may post a job.
         drop(state);
         drop(old);

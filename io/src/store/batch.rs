@@ -14,15 +14,12 @@ use super::base::ApplyState;
 use super::bounds::ScanDirection;
 use super::cached_rows::{CacheSlot, StaleSlots};
 use super::key::BatchKey;
-use super::layer::{BatchRow, MemLayer, SMALL_ROWS_MAX, WriteSet};
+use super::layer::{BatchRow, MemLayer, WriteSet};
 use super::read_cache::ReadCache;
 use super::system_state::{SystemState, counts_restores};
 use super::tail::{StoreTail, split_tail};
 use super::view::{StoreSetup, StoreView, with_values};
-
-/// A value is split before its commit if it has this many times the length of the shortest tail. By default, those are
-/// the values that a memtable does not copy.
-const SHARED_TAIL_FACTOR: usize = 2;
+use crate::tuning::storage::{APPLY, LAYER};
 
 /// The changes of the entries being applied, over the newest view. [`publish`](super::Layers::publish) makes them
 /// visible atomically. They are kept out of the active layer, so publishing usually finds that layer unshared and
@@ -102,7 +99,9 @@ impl ApplyBatch {
         if let Some(meter) = hooks.meter {
             meter(Some(key), Some(head.clone()));
         }
-        let is_long = head.len() / SHARED_TAIL_FACTOR >= thresholds.tail_bytes_min && self.view.base.splits_values();
+        let factor = &APPLY.shared_tail_factor;
+        let is_long =
+            factor.record(head.len() / factor.get() >= thresholds.tail_bytes_min) && self.view.base.splits_values();
         let tail = tail.or_else(|| {
             let bytes = split_tail(layout, thresholds, is_long.then_some(key), &mut head)?;
             Some(StoreTail::in_memory(bytes, hooks))
@@ -134,7 +133,7 @@ impl ApplyBatch {
 
     /// Ends the batch. Merges many changes into a copy of the active layer here, so that publishing is instant.
     pub(crate) fn finish(&mut self) {
-        if self.changes.len() > SMALL_ROWS_MAX {
+        if LAYER.small_batch_rows_max.is_exceeded_by(self.changes.len()) {
             let merged = self.merged.insert(self.view.active.clone());
             merged.add(std::mem::take(&mut self.changes));
         }

@@ -25,6 +25,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use ::redb::{BackendError, StorageBackend};
 use quorate_core::disk::File;
+use quorate_core::probe;
 use quorate_core::store_file::{
     BLOCK_BYTES, GROUP_BLOCKS, HEADER_BYTES, Header, Headers, StoreFileError, block_at, checksum, decode_headers,
     group_at, group_of, runs,
@@ -34,14 +35,12 @@ use super::pacer::{Pacer, SEEK_COST};
 use crate::disk::reread::read_checked;
 use crate::reserve::is_full;
 use crate::sync::lock;
+use crate::tuning::storage::STORE_FILES;
 
 const BLOCK: u64 = BLOCK_BYTES as u64;
 
 /// How often a checksum block is reread until two reads agree.
 const READS_MAX: usize = 5;
-
-/// Blocks are synced in slices of this size, so that a log sync on the same disk does not wait for a whole commit.
-const SLICE_BYTES: usize = 4 << 20;
 
 type BlockData = Box<[u8]>;
 
@@ -134,7 +133,7 @@ struct Unsynced {
     blocks: bool,
     /// For each block, whether it was written since the file was opened.
     is_written: Vec<bool>,
-    /// The bytes of the current [slice](SLICE_BYTES).
+    /// The bytes of the current slice, which ends with a sync.
     slice_bytes: usize,
     /// See [`BlockFile::output_bytes`].
     output_bytes: u64,
@@ -186,9 +185,11 @@ impl BlockFile {
         let headers = read_headers(&*file, generation)?;
         let Headers { newest: header, unreadable, lost_a } = headers.map_err(OpenBlocksError::Header)?;
         if let Some(copy) = unreadable {
+            probe!("index: a copy of the header is unreadable");
             tracing::warn!(generation, copy, "a copy of the store's header is unreadable: rewriting it");
         }
         if lost_a {
+            probe!("index: a write of the first copy of the header was lost");
             tracing::warn!(generation, "a write of copy A of the store's header was lost: rewriting it");
         }
         let blocks = header.blocks();
@@ -343,7 +344,7 @@ impl BlockFile {
     fn put_blocks(&self, unsynced: &mut Unsynced, block: u64, data: &[u8]) -> Result<(), BlockWriteError> {
         let end_slice = |unsynced: &mut Unsynced| self.sync().map(|()| unsynced.slice_bytes = 0);
         self.pacer.charge(SEEK_COST + data.len() as u64, || end_slice(unsynced))?;
-        if unsynced.slice_bytes >= SLICE_BYTES {
+        if STORE_FILES.sync_bytes.is_reached_by(unsynced.slice_bytes) {
             end_slice(unsynced)?;
         }
         unsynced.slice_bytes += data.len();
@@ -481,6 +482,7 @@ impl BlockFile {
     fn write_or_spill(&self, unsynced: &mut Unsynced, block: u64, data: &[u8]) -> io::Result<()> {
         if !self.is_spilled() {
             if self.is_unchanged(unsynced, block, data) {
+                probe!("index: the write of an unchanged block is skipped");
                 return Ok(());
             }
             match self.put_blocks(unsynced, block, data) {
@@ -503,6 +505,7 @@ impl BlockFile {
     fn start_spill(&self, error: BlockWriteError) -> io::Result<()> {
         match error {
             BlockWriteError::Full if self.spills.load(Ordering::Acquire) => {
+                probe!("index: a commit spills to memory on a full disk");
                 let generation = self.generation;
                 tracing::warn!(generation, "no disk space for a commit of the store: it waits in memory");
                 lock(&self.state).spill.push(SpillStage::default());

@@ -5,8 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// 256 KiB: eight bits for each of 262,144 keys. More keys only make false positives more frequent.
-const WORDS: usize = 1 << 15;
+use crate::tuning::storage::LAYER;
 
 /// Any odd number with many bits set works.
 const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -18,7 +17,7 @@ pub(super) struct BloomFilter(Arc<[AtomicU64]>);
 
 impl BloomFilter {
     pub(super) fn of<'a>(keys: impl Iterator<Item = &'a [u8]>) -> Self {
-        let filter = Self((0..WORDS).map(|_| AtomicU64::new(0)).collect());
+        let filter = Self((0..LAYER.filter_words.get()).map(|_| AtomicU64::new(0)).collect());
         for key in keys {
             filter.insert(key);
         }
@@ -43,7 +42,7 @@ impl BloomFilter {
         let last = rest.iter().fold(1, |last, byte| last << 8 | u64::from(*byte));
         let hash = words.iter().map(|word| u64::from_le_bytes(*word)).chain([last]).fold(MULTIPLIER, mix);
         let bit = |shift: u32| 1 << ((hash >> shift) % 64);
-        (&self.0[(hash >> 48) as usize % WORDS], bit(30) | bit(36) | bit(42))
+        (&self.0[(hash >> 48) as usize & (self.0.len() - 1)], bit(30) | bit(36) | bit(42))
     }
 }
 

@@ -20,15 +20,12 @@ use super::values::ValueAppender;
 use super::{FORMAT_2, Result, StoreError};
 use crate::platform::DynDisk;
 use crate::reserve::DeferrableFile;
+use crate::tuning::storage::STORE_FILES;
 
 /// The `layout` argument of [`GenerationBuilder::start`]: `None` while some member's binary reads only format 1.
 pub(crate) fn layout_for(manifest: &Manifest, layout: Layout) -> Option<Layout> {
     (manifest.membership.membership.feature_level() >= FORMAT_2).then_some(layout)
 }
-
-/// A redb commit rereads every changed page and blocks the store's worker. So a transaction is committed after this
-/// multiple of [`Thresholds::step_bytes`](super::Thresholds::step_bytes) in rows and evicted pages.
-const CHECKPOINT_STEPS: u64 = 8;
 
 /// A generation under construction. Dropping it removes its files; after an error it must be dropped. A full disk is an
 /// error here, but does not affect the current store.
@@ -111,7 +108,9 @@ impl GenerationBuilder {
 
     /// Commits once enough changes have accumulated, so that no commit takes long.
     pub(super) fn checkpoint_if_due(&mut self) -> Result<()> {
-        if (self.work_bytes() - self.checkpoint_bytes) / CHECKPOINT_STEPS >= self.store_dir.thresholds.step_bytes {
+        let steps = &STORE_FILES.checkpoint_steps;
+        let bytes = self.work_bytes() - self.checkpoint_bytes;
+        if steps.record(bytes / steps.get() >= self.store_dir.thresholds.step_bytes) {
             let _writing = self.file.backing.blocks.write_guard();
             self.transaction = self.transaction.take().map(|it| it.checkpoint(&self.file)).transpose()?;
             self.checkpoint_bytes = self.work_bytes();

@@ -5,11 +5,11 @@ use std::sync::OnceLock;
 
 use quorate_core::{Layout, Value};
 
-const ROWS_MAX: usize = 8;
+use crate::tuning::storage::APPLY;
 
 /// The cache of one view, filled by the first read of each key.
 #[derive(Clone, Debug, Default)]
-pub(super) struct CachedRows([OnceLock<Option<Value>>; ROWS_MAX]);
+pub(super) struct CachedRows([OnceLock<Option<Value>>; APPLY.cached_rows_max.default]);
 
 /// A key's position in the cache.
 #[derive(Clone, Copy, Debug)]
@@ -17,12 +17,13 @@ pub(super) struct CacheSlot(usize);
 
 /// The slots whose keys a batch has written.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct StaleSlots([bool; ROWS_MAX]);
+pub(super) struct StaleSlots([bool; APPLY.cached_rows_max.default]);
 
 impl CacheSlot {
     /// The slot of a state machine's key, if it has one.
     pub(super) fn of(layout: &Layout, key: &[u8]) -> Option<Self> {
-        layout.cached.iter().take(ROWS_MAX).position(|cached| *cached == key).map(Self)
+        let position = layout.cached.iter().position(|cached| *cached == key)?;
+        (!APPLY.cached_rows_max.is_reached_by(position)).then_some(Self(position))
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
 use bytes::Bytes;
+use quorate_core::probe;
 
 use super::bounds::{end_of, start_of};
 use super::{Result, StoreError};
@@ -117,13 +118,16 @@ impl RowCountsWriter {
         while let Some(mut first) = self.changed.pop_last() {
             let mut rows = self.buckets[&first];
             if 4 * rows < self.bucket_rows && !first.is_empty() {
+                probe!("counts: a bucket far below bucket_rows is merged");
                 self.buckets.remove(&first);
                 self.add(Excluded(&first), rows.cast_signed());
                 changes.push((first, None));
                 continue;
             }
+            probe!("counts: a bucket of exactly twice bucket_rows is kept", rows == 2 * self.bucket_rows);
             let mut split = Vec::new();
             if rows > 2 * self.bucket_rows {
+                probe!("counts: a bucket above twice bucket_rows is split");
                 let mut passed = 0;
                 keys.each_key(&first.clone(), Unbounded, &mut |key| {
                     if passed == self.bucket_rows {

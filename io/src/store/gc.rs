@@ -7,17 +7,15 @@
 
 use std::collections::BTreeSet;
 
+use quorate_core::probe;
 use quorate_core::store_index::FileId;
 
 use super::index::{IndexView, UsedFile};
 use super::thresholds::Thresholds;
+use crate::tuning::storage::STORE_GC;
 
 /// How much larger than its rows an index gets under random updates: pages are half full and copied on write.
 const INDEX_BLOAT_MAX: u64 = 4;
-/// Each restart leaves a short value file. This many of them trigger a merge.
-const SHORT_FILES_MAX: usize = 64;
-/// Defragmentation skips a file whose garbage is below 1/16 of its size.
-const GARBAGE_PART: u64 = 16;
 
 /// How much a rewrite frees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,8 +29,14 @@ fn is_short(used: &UsedFile, thresholds: &Thresholds) -> bool {
 }
 
 fn is_victim(used: &UsedFile, thresholds: &Thresholds, mode: GcMode) -> bool {
-    let part = if mode == GcMode::Thorough { GARBAGE_PART } else { 2 };
-    is_short(used, thresholds) || used.garbage_bytes() * part >= used.file.len()
+    if is_short(used, thresholds) {
+        return true;
+    }
+    let has_garbage = |divisor: u64| used.garbage_bytes() * divisor >= used.file.len();
+    match mode {
+        GcMode::Economical => has_garbage(2),
+        GcMode::Thorough => STORE_GC.garbage_divisor.record(has_garbage(STORE_GC.garbage_divisor.get())),
+    }
 }
 
 /// Whether a rewrite should start. `may_convert` says whether all members can read format 2.
@@ -45,8 +49,12 @@ pub(super) fn is_due(view: &IndexView, thresholds: &Thresholds, may_convert: boo
     let garbage = victims.map(UsedFile::garbage_bytes).sum::<u64>()
         + view.index_file_bytes.saturating_sub(INDEX_BLOAT_MAX * summary.index_bytes);
     let in_use = summary.index_bytes + view.files().map(|used| used.file.len() - used.garbage_bytes()).sum::<u64>();
-    garbage >= thresholds.garbage_bytes_min.max(in_use.min(view.free_bytes) / 2)
-        || view.files().filter(|used| is_short(used, thresholds)).count() >= SHORT_FILES_MAX
+    if garbage >= thresholds.garbage_bytes_min.max(in_use.min(view.free_bytes) / 2) {
+        probe!("rewrite: garbage reaches garbage_bytes_min");
+        return true;
+    }
+    probe!("rewrite: garbage is below garbage_bytes_min", (1..thresholds.garbage_bytes_min).contains(&garbage));
+    STORE_GC.short_files_max.is_reached_by(view.files().filter(|used| is_short(used, thresholds)).count())
 }
 
 /// The plan for one rewrite.

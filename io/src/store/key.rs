@@ -6,6 +6,7 @@ use std::cmp::Ordering;
 use std::ops::Deref;
 
 use bytes::Bytes;
+use quorate_core::probe;
 
 /// With its length and the discriminant, this fills six words of 64 bits.
 const INLINE_BYTES_MAX: usize = 46;
@@ -21,7 +22,9 @@ impl BatchKey {
     /// `None` if the key is too long.
     pub(super) fn inline(key: &[u8]) -> Option<Self> {
         let mut bytes = [0; INLINE_BYTES_MAX];
+        probe!("store: a key is too long for its inline array", key.len() > INLINE_BYTES_MAX);
         bytes.get_mut(..key.len())?.copy_from_slice(key);
+        probe!("store: a key fits into its inline array");
         Some(Self::Inline(key.len() as u8, bytes))
     }
 

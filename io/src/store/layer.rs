@@ -12,13 +12,10 @@ use super::bounds::{KeyBounds, ScanDirection};
 use super::key::BatchKey;
 use super::memtable::{Memtable, Row, RowValue};
 use super::overlay::{ScanEntry, ScanKey};
+use crate::tuning::storage::LAYER;
 
-/// Adding or dropping more rows takes too long for the consensus thread, or for the lock of the layers, which it takes.
-pub(super) const SMALL_ROWS_MAX: usize = 512;
 /// The memory overhead of a row in a layer: its slot, and its share of the free space of its page.
 pub(super) const ROW_BYTES: u64 = 160;
-/// A layer with fewer rows needs no Bloom filter.
-const FILTER_ROWS_MIN: usize = 64;
 
 /// The changes of a batch.
 pub(super) type WriteSet = BTreeMap<BatchKey, BatchRow>;
@@ -44,13 +41,20 @@ pub(crate) struct MemLayer {
 impl MemLayer {
     /// The value or tombstone of a key, if this layer changed it.
     pub(super) fn get(&self, key: &[u8]) -> Option<Option<RowValue<'_>>> {
-        self.filter.as_ref().is_none_or(|filter| filter.may_contain(key)).then(|| self.rows.get(key))?
+        let Some(filter) = &self.filter else { return self.rows.get(key) };
+        if !filter.may_contain(key) {
+            return None;
+        }
+        let row = self.rows.get(key);
+        // Beyond the filter's capacity, it has false positives.
+        LAYER.filter_words.record(row.is_none());
+        row
     }
 
     pub(super) fn set(&mut self, key: &[u8], BatchRow { value, created }: BatchRow) {
         let size = |row: Option<RowValue<'_>>| ROW_BYTES + (key.len() + row.map_or(0, RowValue::memory_bytes)) as u64;
         self.bytes += size(value.as_ref().map(RowValue::Shared));
-        if self.filter.is_none() && self.rows.len() >= FILTER_ROWS_MIN {
+        if self.filter.is_none() && LAYER.filter_rows_min.is_reached_by(self.rows.len()) {
             self.filter = Some(BloomFilter::of(self.iter().map(|(key, _)| key)));
         }
         if let Some(filter) = &self.filter {
@@ -84,7 +88,7 @@ impl MemLayer {
 
     /// Whether dropping the layer takes significant time.
     pub(crate) fn is_large(&self) -> bool {
-        self.rows.len() > 16 * SMALL_ROWS_MAX
+        LAYER.small_rows_max.is_exceeded_by(self.rows.len())
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = Row<'_>> {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_core::probe;
 use quorate_core::{LogId, Value};
 
 use super::base::{ApplyState, BaseView};
@@ -12,9 +13,7 @@ use super::index::IndexView;
 use super::layer::{BatchRow, MemLayer};
 use super::system_state::SystemState;
 use super::view::{StoreSetup, StoreView, ViewState};
-
-/// A larger layer is committed early if waiting saves nothing: see [`Layers::is_commit_due`].
-const EARLY_COMMIT_BYTES: u64 = 16 << 20;
+use crate::tuning::storage::LAYER;
 
 /// A frozen layer awaiting its commit, with the preconditions of that commit.
 #[derive(Clone, Debug)]
@@ -100,7 +99,8 @@ impl Layers {
     /// scattered rows costs less per row. Appended rows cost the same in any commit, and would only hold memory.
     pub(crate) fn is_commit_due(&self, dirty_bytes_max: u64) -> bool {
         let active = &self.newest.active;
-        self.dirty_bytes() > dirty_bytes_max || (active.bytes > EARLY_COMMIT_BYTES && active.is_mostly_appended())
+        self.dirty_bytes() > dirty_bytes_max
+            || (LAYER.early_commit_bytes.is_exceeded_by(active.bytes) && active.is_mostly_appended())
     }
 
     /// The memory used by rows that are not durable.
@@ -124,6 +124,7 @@ impl Layers {
         assert!(view.active.rows.is_same(&self.newest.active.rows), "only a batch changes the active layer");
         assert!(merged.is_none() || changes.is_empty(), "a merged layer has all changes of its batch");
         let committed = (!view.frozen.rows.is_same(&self.newest.frozen.rows)).then(|| view.frozen.clone());
+        probe!("store: a commit begins or ends while a batch is applied", committed.is_some());
         drop(view);
         for key in changes.keys() {
             drop(self.newest.metered(key, None));

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_core::disk::{Disk, OpenMode, read_file};
+use quorate_core::probe;
 use quorate_core::snapshot::Manifest;
 use quorate_core::state_keys::is_machine_key;
 use quorate_core::store_file::decode_current;
@@ -43,8 +44,10 @@ pub(crate) fn open(disk: &DynDisk, store_dir: &StoreDirectory) -> Result<IndexVi
             return Err(StoreError::corrupt(&path, format!("{CURRENT}, which names the current index, is missing")));
         }
         if !is_current {
+            probe!("store: a start removes what an interrupted change left");
             disk.remove(&path).map_err(|e| StoreError::io(&path, e))?;
         } else if name.starts_with("damaged-") {
+            probe!("store: a start finds the marker of a corruption");
             let what = read_file(disk, &path).map_err(|e| StoreError::io(&path, e))?;
             let what = format!("detected at run time: {}", String::from_utf8_lossy(&what));
             return Err(StoreError::corrupt(&dir.join(store_name(current.unwrap_or_default())), what));
@@ -58,6 +61,7 @@ pub(crate) fn open(disk: &DynDisk, store_dir: &StoreDirectory) -> Result<IndexVi
         }
     };
     for name in names.iter().filter(|name| FileId::parse(name).is_some_and(|id| !view.refers_to(id))) {
+        probe!("value files: a start removes an unreferenced file");
         remove_if_exists(disk, &dir.join(name))?;
     }
     Ok(view)

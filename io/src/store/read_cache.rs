@@ -8,9 +8,7 @@ use quorate_core::Value;
 
 use super::key::BatchKey;
 use super::layer::ROW_BYTES;
-
-/// Enough for the keys of a transaction, which reads all of them before its first write.
-const BYTES_MAX: usize = 128 << 10;
+use crate::tuning::storage::APPLY;
 
 /// Valid only for one immutable view.
 #[derive(Debug, Default)]
@@ -34,7 +32,7 @@ impl ReadCache {
         }
         let value = read();
         if let Some((key, value)) = rows.last.replace((key.clone(), value.clone())) {
-            if rows.bytes >= BYTES_MAX {
+            if APPLY.read_cache_bytes_max.is_reached_by(rows.bytes) {
                 rows.earlier = BTreeMap::new();
                 rows.bytes = 0;
             }
@@ -68,5 +66,6 @@ fn only_recently_read_keys_are_cached() {
     };
     assert_eq!([0, 1, 60, 0, 1, 60].map(|len| is_read(&cache, len)), [1, 1, 1, 0, 0, 0]);
     assert_eq!([60, 1, 1, 2].map(|len| cache.remove(&key(len))), [Some(true), Some(false), None, None]);
-    assert_eq!([1, 0, BYTES_MAX, 2, 0, 3, 2, 0].map(|len| is_read(&cache, len)), [1, 0, 1, 1, 0, 1, 0, 1]);
+    let bytes_max = APPLY.read_cache_bytes_max.get();
+    assert_eq!([1, 0, bytes_max, 2, 0, 3, 2, 0].map(|len| is_read(&cache, len)), [1, 0, 1, 1, 0, 1, 0, 1]);
 }

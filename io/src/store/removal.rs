@@ -8,9 +8,7 @@ use quorate_core::store_file::BLOCK_BYTES;
 
 use super::directory::StoreDirectory;
 use crate::disk::jobs::{Jobs, Priority};
-
-/// The size of a slice, as a multiple of [`Thresholds::step_bytes`](super::Thresholds::step_bytes).
-const SLICE_STEPS: u64 = 16;
+use crate::tuning::storage::STORE_FILES;
 
 pub(super) struct FileRemover {
     /// Low priority: a rewrite can free most files at once, and commits must not wait for that.
@@ -20,14 +18,17 @@ pub(super) struct FileRemover {
 
 impl FileRemover {
     pub(super) fn new(store_dir: &StoreDirectory) -> Self {
-        let slice_bytes = store_dir.thresholds.step_bytes.max(BLOCK_BYTES as u64).saturating_mul(SLICE_STEPS);
+        let step_bytes = store_dir.thresholds.step_bytes.max(BLOCK_BYTES as u64);
+        let slice_bytes = step_bytes.saturating_mul(STORE_FILES.removal_steps.get());
         Self { jobs: store_dir.jobs.with_priority(Priority::Low), slice_bytes }
     }
 
     /// Queues jobs that truncate and remove a file of `len` bytes, each freeing less than two slices. If they fail, the
     /// next start removes the file.
     pub(super) fn remove(&self, path: &Path, len: u64) {
-        for slices in (1..len / self.slice_bytes).rev() {
+        let whole_slices = len / self.slice_bytes;
+        STORE_FILES.removal_steps.record(whole_slices > 1);
+        for slices in (1..whole_slices).rev() {
             let path = path.to_owned();
             let len = slices * self.slice_bytes;
             self.jobs.post(move |disk| _ = disk.open(&path, OpenMode::Existing).and_then(|file| file.set_len(len)));

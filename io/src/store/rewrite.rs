@@ -8,6 +8,7 @@
 use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::Bytes;
+use quorate_core::probe;
 
 use super::builder::GenerationBuilder;
 use super::gc::GcPlan;
@@ -74,6 +75,7 @@ impl Rewrite {
         self.added_bytes += added.map(|bytes| ROW_BYTES + bytes as u64).sum::<u64>();
         self.has_replayed = true;
         let Some(last) = self.last.clone() else { return Ok(()) };
+        probe!("rewrite: a commit is replayed on the partial copy");
         let copied = layer.iter().map(|(key, _)| key).take_while(|key| **key <= last[..]);
         let mut changes = copied.map(|key| Ok((Bytes::copy_from_slice(key), newest.get(key)?)));
         loop {
@@ -97,6 +99,7 @@ impl Rewrite {
             }
             rows.push((key, row));
             if bytes >= self.step_bytes {
+                probe!("rewrite: a step ends at step_bytes");
                 break;
             }
         }
@@ -106,6 +109,7 @@ impl Rewrite {
                 *row = Some(moved.read()?.into());
             }
         }
+        probe!("rewrite: the last rows fit into step_bytes", (1..self.step_bytes).contains(&bytes));
         Ok((rows, bytes < self.step_bytes))
     }
 

@@ -9,12 +9,9 @@ use super::Result;
 use super::base::BaseView;
 use super::index::IndexRow;
 use super::values::ValuePointer;
+use crate::tuning::storage::STORE_FILES;
 
-/// The limits of a prefetch batch. At most two batches are ahead of the reader.
-const BATCH_ROWS: usize = 512;
-const BATCH_BYTES: usize = 2 << 20;
-
-/// A cursor over all pairs of a base.
+/// A cursor over all pairs of a base. At most two prefetch batches are ahead of the reader.
 #[derive(Debug)]
 pub(crate) struct BaseScan {
     base: BaseView,
@@ -45,11 +42,11 @@ impl BaseScan {
     fn prefetch(&mut self) -> Result<VecDeque<(Bytes, IndexRow)>> {
         let mut rows = VecDeque::new();
         let mut bytes = 0;
-        for pair in self.base.rows(self.after.as_deref().map_or(Unbounded, Excluded), Unbounded).take(BATCH_ROWS) {
+        for pair in self.base.rows(self.after.as_deref().map_or(Unbounded, Excluded), Unbounded) {
             let (key, row) = pair?;
             bytes += key.len() + row.head.len() + row.tail.as_ref().map_or(0, |tail| tail.extent.len as usize);
             rows.push_back((key, row));
-            if bytes >= BATCH_BYTES {
+            if STORE_FILES.scan_bytes.is_reached_by(bytes) || STORE_FILES.scan_rows_max.is_reached_by(rows.len()) {
                 break;
             }
         }

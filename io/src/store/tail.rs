@@ -4,6 +4,7 @@ use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use quorate_core::probe;
 use quorate_core::{Layout, Value, ValueTail};
 
 use super::Result;
@@ -23,7 +24,14 @@ pub(crate) struct ReadHooks {
 /// never split.
 pub(super) fn split_tail(layout: &Layout, limits: &Thresholds, key: Option<&[u8]>, value: &mut Bytes) -> Option<Bytes> {
     let head_len = (layout.head_len)(key.filter(|_| value.len() >= limits.tail_bytes_min)?, value);
-    (value.len().saturating_sub(head_len) >= limits.tail_bytes_min.max(1)).then(|| value.split_off(head_len))
+    let tail_len = value.len().saturating_sub(head_len);
+    if tail_len < limits.tail_bytes_min.max(1) {
+        probe!("value files: a tail below tail_bytes_min stays in its row");
+        return None;
+    }
+    probe!("value files: a tail is split off");
+    probe!("value files: a tail has exactly tail_bytes_min", tail_len == limits.tail_bytes_min);
+    Some(value.split_off(head_len))
 }
 
 /// A lazily read part of a value.

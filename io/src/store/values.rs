@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use quorate_core::disk::{Disk, File, OpenMode};
+use quorate_core::probe;
 use quorate_core::store_file::BLOCK_BYTES;
 use quorate_core::store_index::{Extent, FileId};
 
@@ -21,11 +22,8 @@ use super::{Result, StoreError};
 use crate::disk::reread::read_checked;
 use crate::platform::DynDisk;
 use crate::reserve::DeferrableFile;
+use crate::tuning::storage::STORE_FILES;
 
-/// The size of the write buffer.
-const BUFFER_BYTES: usize = 1 << 20;
-/// Files get longer once a store has about this many, because each one stays open.
-const FILES: u64 = 128;
 /// No tail begins after this offset.
 const FILE_BYTES_MAX: u64 = 2 << 30;
 /// The sampling interval for checking whether tails are cached.
@@ -188,13 +186,19 @@ impl ValueAppender {
         (bytes, crc): (&[u8], u32),
     ) -> Result<ValuePointer> {
         let len = u32::try_from(bytes.len()).map_err(|_| StoreError::Refused("a value has 4 GiB or more".into()))?;
-        if self.end() >= (store_bytes / FILES).max(store_dir.thresholds.file_bytes).min(FILE_BYTES_MAX) {
+        let share_bytes = store_bytes / STORE_FILES.value_files.get();
+        STORE_FILES.value_files.record(share_bytes > store_dir.thresholds.file_bytes);
+        let file_bytes = share_bytes.max(store_dir.thresholds.file_bytes).min(FILE_BYTES_MAX);
+        probe!("value files: a tail follows others in a file below file_bytes", (1..file_bytes).contains(&self.end()));
+        if self.end() >= file_bytes {
+            probe!("value files: a file is closed at file_bytes");
             self.sync()?;
             self.close();
         } else if self.unsynced_bytes + self.buffer.len() as u64 >= store_dir.thresholds.step_bytes {
+            probe!("value files: a commit syncs its tails after step_bytes");
             // Sync in slices, so that a log sync does not wait for the whole commit.
             self.sync()?;
-        } else if self.buffer.len() >= BUFFER_BYTES {
+        } else if STORE_FILES.buffer_bytes.is_reached_by(self.buffer.len()) {
             self.write()?;
         }
         let file = match &self.file {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::disk::Disk;
+use quorate_core::probe;
 use quorate_core::snapshot::Manifest;
 use quorate_core::state_keys::machine_key;
 use quorate_core::store_index::FileId;
@@ -162,7 +163,10 @@ impl StoreWriter {
         let committed = self.write(disk, freeze);
         match &committed {
             // The rewrite's space is needed, and it cannot replay a commit that is not durable.
-            Ok(CommitResult::Full) => self.rewrite = None,
+            Ok(CommitResult::Full) => {
+                probe!("rewrite: a commit on a full disk discards the copy", self.rewrite.is_some());
+                self.rewrite = None;
+            }
             // The content of the value files is unknown.
             Err(_) => self.close(),
             Ok(_) => {}
@@ -200,6 +204,7 @@ impl StoreWriter {
 
     /// Makes a layer's tails durable and collects its rows in `staged`. Resumes after a full disk.
     fn write_tails(&mut self, disk: &DynDisk, freeze: &FrozenLayer) -> Result<()> {
+        probe!("value files: a commit resumes its tails after a full disk", !self.staged.is_empty());
         let store_bytes = self.newest.file_bytes();
         for (key, change) in freeze.layer.iter().skip(self.staged.len()) {
             let row = change.map_or(Ok(StagedRow::Whole), |value| self.stage_row(disk, store_bytes, key, value))?;
@@ -222,7 +227,10 @@ impl StoreWriter {
         Ok(match value.tail() {
             Some(tail) if is_split => {
                 let tail = match tail.stored().get().filter(|stored| self.has(stored)) {
-                    Some(stored) => stored.clone(),
+                    Some(stored) => {
+                        probe!("value files: a row shares a stored tail");
+                        stored.clone()
+                    }
                     None => {
                         let stored =
                             self.appender.append(disk, store_dir, store_bytes, (&tail.bytes()?, tail.crc()))?;
@@ -297,6 +305,7 @@ impl StoreWriter {
             if !backing.blocks.flush().map_err(|e| StoreError::io(&backing.path, e))? {
                 return Ok(false);
             }
+            probe!("index: a spilled commit becomes durable");
             tracing::info!(file = %backing.path.display(), "disk space is free again: the store's commit is durable");
         }
         for file in self.retired.drain(..) {

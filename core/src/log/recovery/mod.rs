@@ -43,6 +43,7 @@ use self::corruption::corruption;
 use self::replay::{Replay, finish};
 use super::format::{BLOCK_BYTES, HeaderError, LogIdentity};
 use super::writer::{RecordLocation, Resume};
+use crate::probe;
 use crate::types::LogId;
 
 #[doc(hidden)]
@@ -137,9 +138,14 @@ pub fn recover(
         };
         let reaches_end = successor_end(segments, facts).is_some();
         match verdict(position, reaches_end, facts.tail, facts.any_valid_batch()) {
-            SegmentAction::Delete => delete.push(facts.segment),
+            SegmentAction::Delete => {
+                probe!("recovery: the removal of a purged segment was lost", position == Position::Before);
+                probe!("recovery: a rotation was interrupted", position == Position::After);
+                delete.push(facts.segment);
+            }
             SegmentAction::Keep => check_readable(facts, position)?,
             SegmentAction::Cut => {
+                probe!("recovery: a torn tail is cut");
                 check_readable(facts, position)?;
                 cut = Some((facts.segment, facts.end()));
             }

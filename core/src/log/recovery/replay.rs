@@ -8,6 +8,7 @@ use super::{COUNTER_MAX, Recovered};
 use crate::log::format::{BLOCK_BYTES, BatchHeader};
 use crate::log::record::{Base, Record};
 use crate::log::writer::{RecordLocation, Resume, apply_record};
+use crate::probe;
 use crate::types::LogId;
 
 /// The log as of the records so far.
@@ -62,6 +63,7 @@ impl Replay {
                     Record::Truncate(after) => {
                         let keep = after.map(|id| id.index);
                         let keep = self.entries.partition_point(|(id, ..)| Some(id.index) <= keep);
+                        probe!("recovery: a truncation is replayed", keep < self.entries.len());
                         self.entries.truncate(keep);
                     }
                     Record::Purge(up_to) => {
@@ -98,6 +100,7 @@ pub(super) fn finish(
     if let Some(applied) = applied {
         let agrees = replay.entries.iter().any(|(id, ..)| *id == applied) || purged == Some(applied);
         if !agrees {
+            probe!("recovery: the log is reset to an installed snapshot");
             reset = true;
             replay.entries.clear();
             for highest in replay.segments.values_mut() {

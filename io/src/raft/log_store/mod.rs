@@ -43,14 +43,12 @@ use crate::raft::types::{Types, entry_from, log_id_from, log_id_to, raft, vote_f
 use crate::sync::first_error::FirstError;
 use crate::sync::lock;
 use crate::sync::timings::{Histogram, Timings};
+use crate::tuning::storage::LOG_STORE;
 
 pub use open::{LogDir, OpenError, OpenedLog, open};
 pub(crate) use open::{LogSummary, peek, scan_dir};
 pub use reader::LogReader;
 pub(crate) use usage::LogSize;
-
-/// The default limit on writes in flight. Only a follower or a state machine that lags needs older entries.
-const CACHED_ENTRIES_MAX: usize = 8_192;
 
 /// The settings of the Raft log (WAL).
 #[derive(Clone, Copy, Debug)]
@@ -291,7 +289,7 @@ impl LogStoreState {
     }
 
     fn evict(&mut self, cache_bytes: usize) {
-        while (self.cached_bytes > cache_bytes || self.cache.len() > CACHED_ENTRIES_MAX)
+        while (self.cached_bytes > cache_bytes || LOG_STORE.cached_entries_max.is_exceeded_by(self.cache.len()))
             && self.evicted() < self.durable
         {
             self.cached_bytes -= self.slots[self.evicted()].size;

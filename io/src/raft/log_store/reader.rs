@@ -15,6 +15,7 @@ use quorate_core::disk::{Disk, File, OpenMode};
 use quorate_core::log::format::{segment_name, spare_name};
 use quorate_core::log::record::{self, Record};
 use quorate_core::log::writer::RecordLocation;
+use quorate_core::probe;
 
 use super::worker::SegmentPin;
 use super::{LogStoreInner, entry_bytes};
@@ -52,6 +53,7 @@ impl LogReader {
             let error = match read {
                 // Only the oldest entries are evicted, so those from disk precede the cached ones.
                 Ok(mut entries) => {
+                    probe!("log: a read spans evicted and cached entries", !found.is_empty());
                     entries.append(&mut found);
                     return Ok(entries);
                 }

@@ -10,6 +10,7 @@ use openraft::async_runtime::watch::WatchSender;
 use quorate_core::disk::{Disk, File, OpenMode, Step, Worker};
 use quorate_core::log::format::{segment_name, spare_name};
 use quorate_core::log::{Flush, LogWriter, WriteStep};
+use quorate_core::probe;
 
 use super::slow_disk::{DiskSpeedChange, SlowFlushes};
 use super::{FlushWaiter, LogFailure, LogStoreInner};
@@ -18,19 +19,17 @@ use crate::disk::panic::{WorkerPanic, report_panic};
 use crate::platform::{DynDisk, DynFile, Moment};
 use crate::reserve::Reserve;
 use crate::sync::lock;
+use crate::tuning::storage::LOG_STORE;
 
 /// The name of the worker's thread.
 pub(super) const THREAD: &str = "log";
-/// Enough for the votes of several elections.
-const SEGMENT_BYTES_WHEN_FULL: u64 = 64 << 10;
-/// How many obsolete segments are kept for recycling.
-const SPARES_MAX: usize = 16;
 /// Spare segments take at most 1/16 of their volume.
 const SPARES_PART_OF_VOLUME: u64 = 16;
 
 fn spares_max(volume_bytes: Option<u64>, segment_bytes: u64) -> usize {
     let fit = volume_bytes.map(|bytes| bytes / SPARES_PART_OF_VOLUME / segment_bytes.max(1));
-    fit.map_or(SPARES_MAX, |fit| SPARES_MAX.min(fit as usize))
+    let most = LOG_STORE.spares_max.get();
+    fit.map_or(most, |fit| most.min(fit as usize))
 }
 
 /// Performs flush steps on a directory.
@@ -94,7 +93,8 @@ impl SegmentFiles {
     }
 
     fn wants_spare(&self) -> bool {
-        self.recycles && !self.reserve.is_full() && self.spares.len() + self.retiring.len() < self.spares_max
+        let spares = self.spares.len() + self.retiring.len();
+        self.recycles && !self.reserve.is_full() && !LOG_STORE.spares_max.record(spares >= self.spares_max)
     }
 
     /// On a full disk, free space matters more than spare segments.
@@ -103,6 +103,7 @@ impl SegmentFiles {
             return;
         }
         for (segment, pin) in std::mem::take(&mut self.spares) {
+            probe!("log: a full disk deletes a spare segment");
             let path = self.spare_path(segment);
             // Harmless: the file remains a spare, and the next start deletes it at the latest.
             if let Err(error) = self.delete(&path) {
@@ -117,7 +118,7 @@ impl SegmentFiles {
     fn delete(&mut self, path: &Path) -> io::Result<()> {
         // During recovery no task closes the files, and the space is needed. Also, a purge may delete more segments
         // than the open file limit.
-        let is_kept = self.recycles && self.deleted.len() < SPARES_MAX;
+        let is_kept = self.recycles && !LOG_STORE.deferred_closes_max.is_reached_by(self.deleted.len());
         let file = is_kept.then(|| self.disk.open(path, OpenMode::Read));
         self.disk.remove(path)?;
         self.deleted.extend(file.and_then(Result::ok));
@@ -126,7 +127,11 @@ impl SegmentFiles {
 
     /// The length of new segments: short on a full disk, so that the reserve lasts for many.
     pub(super) fn segment_bytes(&self) -> u64 {
-        if self.reserve.is_full() { self.segment_bytes.min(SEGMENT_BYTES_WHEN_FULL) } else { self.segment_bytes }
+        if self.reserve.is_full() {
+            LOG_STORE.segment_bytes_when_full.limit(self.segment_bytes)
+        } else {
+            self.segment_bytes
+        }
     }
 
     fn file(&mut self, segment: u64) -> io::Result<&DynFile> {
@@ -173,6 +178,7 @@ impl SegmentFiles {
 
     /// Clears an existing file and preallocates `len` bytes.
     fn recycle_file(&self, path: &Path, len: u64) -> io::Result<DynFile> {
+        probe!("log: a segment is recycled");
         let cleared = self.disk.open(path, OpenMode::Existing).and_then(|file| {
             self.reserve.spend(|| file.clear(len))?;
             Ok(file)

@@ -18,14 +18,10 @@ use crate::raft::types::{ApplyResponse, Types, log_id_from, membership_from, raf
 use crate::request::Written;
 use crate::store::{ApplyBatch, MemLayer, Result, StoreError};
 use crate::sync::lock;
+use crate::tuning::storage::APPLY;
 
-/// How many entries are applied at most before they are published and their proposers get responses.
-const PUBLISH_EVERY: usize = 128;
 /// How long a batch is applied at most; checked between entries.
 const PUBLISH_WITHIN: Duration = Duration::from_millis(5);
-/// Digests are kept at every index that is a multiple of this, for the last [`COMPARED_MAX`] such indexes.
-const COMPARE_EVERY: u64 = 4096;
-const COMPARED_MAX: usize = 64;
 
 impl StateMachineStore {
     /// Applies all entries, in batches.
@@ -34,8 +30,9 @@ impl StateMachineStore {
         entries: impl Stream<Item = io::Result<EntryResponder<Types>>> + Unpin,
     ) -> io::Result<()> {
         self.check()?;
-        let mut ready = entries.ready_chunks(PUBLISH_EVERY);
+        let mut ready = entries.ready_chunks(APPLY.publish_every.get());
         while let Some(entries) = ready.next().await {
+            APPLY.publish_every.record(entries.len() == APPLY.publish_every.get());
             let mut entries = entries.into_iter();
             while entries.len() > 0 {
                 let applier = self.clone();
@@ -132,11 +129,12 @@ impl StateMachineStore {
         batch.position.applied = Some(at);
         // Fails if any of the state machine's reads failed.
         batch.check()?;
-        if at.index.is_multiple_of(COMPARE_EVERY) {
+        if APPLY.digest_every.record(at.index.is_multiple_of(APPLY.digest_every.get())) {
             let mut digests = lock(&self.inner.digests);
             digests.push_back((at.index, batch.position.digest));
-            let over = digests.len().saturating_sub(COMPARED_MAX);
-            digests.drain(..over);
+            if APPLY.digests_max.is_exceeded_by(digests.len()) {
+                digests.pop_front();
+            }
         }
         Ok(response)
     }

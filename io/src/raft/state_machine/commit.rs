@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use openraft::storage::RaftSnapshotBuilder;
 use quorate_core::disk::Disk;
+use quorate_core::probe;
 
 use super::{DiskStore, Snapshot, StateMachineStore};
 use crate::disk::jobs::Priority;
@@ -15,10 +16,8 @@ use crate::raft::types::Types;
 use crate::snapshot::SnapshotData;
 use crate::store::{ApplyState, BaseView, CommitResult, FrozenLayer, PacerSchedule, Result, StoreError, StoreWriter};
 use crate::sync::lock;
+use crate::tuning::storage::APPLY;
 
-/// Applying stalls at this multiple of [`StoreConfig::dirty_bytes_max`](super::StoreConfig::dirty_bytes_max) until a
-/// commit completes. Proposals are rejected a little earlier.
-const DIRTY_FACTOR_MAX: u64 = 4;
 /// The retry interval of a commit on a full disk.
 const FULL_RETRY: Duration = Duration::from_millis(500);
 
@@ -68,7 +67,8 @@ impl StateMachineStore {
     /// Bounds the memory of applied entries. A node cannot limit how many entries the cluster commits, so if its disk
     /// falls behind, it stops applying until some are durable.
     pub(super) async fn apply_backpressure(&self) -> Result<()> {
-        if self.dirty_bytes() <= self.inner.dirty_bytes_max.saturating_mul(DIRTY_FACTOR_MAX) {
+        let bytes_max = self.inner.dirty_bytes_max.saturating_mul(APPLY.dirty_factor_max.get());
+        if !APPLY.dirty_factor_max.record(self.dirty_bytes() > bytes_max) {
             return Ok(());
         }
         self.commit_applied(DiskFullPolicy::Skip).await
@@ -127,7 +127,10 @@ impl StateMachineStore {
             let (committed, paused) = self.try_commit(disk, freeze.clone()).await?;
             match committed {
                 CommitResult::Done(view) => return Ok(Some((BaseView::Disk(view), paused))),
-                CommitResult::Superseded => return Ok(None),
+                CommitResult::Superseded => {
+                    probe!("store: an install or another commit supersedes a commit");
+                    return Ok(None);
+                }
                 CommitResult::Full => store_dir.mark_full(),
             }
             // The log has priority: it must write what was in flight when the disk filled up.

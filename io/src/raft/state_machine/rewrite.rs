@@ -8,12 +8,10 @@ use crate::disk::jobs::Priority;
 use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::store::{FORMAT_2, Result, RewriteGoal, RewriteResult, RowSizeEstimate, StoreWriter};
 use crate::sync::lock;
+use crate::tuning::storage::STORE_GC;
 
 /// A background rewrite pauses for this multiple of each step's duration.
 const PAUSE_FACTOR: u32 = 3;
-/// A step also catches up with the commits of the preceding pause. Without this limit, steps and pauses would lengthen
-/// each other under load, and commits wait for each step.
-const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 impl StateMachineStore {
     /// Whether [`rewrite`](Self::rewrite) has work to do. Never waits for the disk.
@@ -54,7 +52,7 @@ impl StateMachineStore {
     async fn rewrite_until(&self, defragment: Option<u64>) -> Result<()> {
         while let Some(took) = self.rewrite_step(defragment).await? {
             if defragment.is_none() {
-                Runtime::sleep((took * PAUSE_FACTOR).min(PAUSE_MAX)).await;
+                Runtime::sleep(STORE_GC.pause_max.limit(took * PAUSE_FACTOR)).await;
             }
         }
         Ok(())

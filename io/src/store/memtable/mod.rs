@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::{fmt, iter, slice};
 
 use quorate_core::Value;
+use quorate_core::probe;
 
 use self::page::{Page, Slot, before};
 use self::row::RowItem;
@@ -148,7 +149,9 @@ impl Node {
                 slot.created += write.created;
                 let upper = Arc::make_mut(&mut slot.item).insert(write, is_last)?;
                 page.insert_child(at + 1, upper);
-                page.split(is_last).map(Self::Branch)
+                let upper = page.split(is_last)?;
+                probe!("memtable: a branch is split");
+                Some(Self::Branch(upper))
             }
         }
     }

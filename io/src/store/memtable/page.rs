@@ -5,19 +5,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::store::bounds::KeyBounds;
-
-/// A page with more slots is split.
-const SLOTS_MAX: usize = 32;
-/// So is one with more bytes, because a write copies a page that a view shares.
-const BYTES_MAX: usize = 8 << 10;
-/// Of a longer key, only this much is in the page.
-const INLINE_KEY_BYTES_MAX: usize = 256;
+use crate::tuning::storage::MEMTABLE;
 
 /// Sorted slots, each with a key, inline data and an item.
 #[derive(Clone)]
 pub(super) struct Page<T> {
     /// The four bytes of each key that follow the common prefix. A search reads only the keys with its own hint.
-    hints: [u32; SLOTS_MAX + 1],
+    hints: [u32; MEMTABLE.page_slots_max.default + 1],
     /// The length of a prefix that all keys share. `bytes` starts with it.
     prefix_len: usize,
     slots: Vec<Slot<T>>,
@@ -105,7 +99,7 @@ impl<T> Page<T> {
     pub(super) fn insert(&mut self, at: usize, key: &[u8], data: &[u8], created: i32, item: T) {
         let has_prefix = !self.slots.is_empty() && key.starts_with(&self.bytes[..self.prefix_len]);
         let start = self.append(key, data);
-        let long_key = (key.len() > INLINE_KEY_BYTES_MAX).then(|| key.into());
+        let long_key = MEMTABLE.inline_key_bytes_max.is_exceeded_by(key.len()).then(|| key.into());
         let key_len = len_of(inline_part(key));
         let data_len = len_of(data);
         self.slots.insert(at, Slot { start, key_len, data_len, long_key, created, item });
@@ -136,7 +130,7 @@ impl<T> Page<T> {
     /// tree, only that one moves, so that sequential keys fill their pages.
     pub(super) fn split(&mut self, is_append: bool) -> Option<Self> {
         let len = self.slots.len();
-        if len <= SLOTS_MAX && (self.bytes.len() <= BYTES_MAX || live_bytes(&self.slots) <= BYTES_MAX) {
+        if !MEMTABLE.page_slots_max.is_exceeded_by(len) && !self.has_too_many_bytes() {
             return None;
         }
         let mut upper = Self { slots: Vec::with_capacity(len), ..Self::new() };
@@ -154,12 +148,19 @@ impl<T> Page<T> {
         Some(upper)
     }
 
+    /// The live bytes are only summed if the buffer with its garbage is too long.
+    fn has_too_many_bytes(&self) -> bool {
+        let bytes_max = MEMTABLE.page_bytes_max.get();
+        MEMTABLE.page_bytes_max.record(self.bytes.len() > bytes_max && live_bytes(&self.slots) > bytes_max)
+    }
+
     /// Returns the offset of the key. A full buffer is replaced by one without garbage.
     fn append(&mut self, key: &[u8], data: &[u8]) -> u16 {
         let key = inline_part(key);
         let len = key.len() + data.len();
         if self.bytes.capacity() - self.bytes.len() < len {
-            self.bytes = compacted(&self.bytes, &mut self.slots, |live| live + len + (live / 2).min(BYTES_MAX / 4));
+            let spare_max = MEMTABLE.page_bytes_max.get() / 4;
+            self.bytes = compacted(&self.bytes, &mut self.slots, |live| live + len + (live / 2).min(spare_max));
         }
         let start = len_of(&self.bytes);
         self.bytes.extend_from_slice(key);
@@ -201,7 +202,7 @@ fn live_bytes<T>(slots: &[Slot<T>]) -> usize {
 }
 
 fn inline_part(key: &[u8]) -> &[u8] {
-    &key[..key.len().min(INLINE_KEY_BYTES_MAX)]
+    &key[..key.len().min(MEMTABLE.inline_key_bytes_max.get())]
 }
 
 /// The first four bytes, padded with zeros. A greater key never has a smaller hint.
@@ -222,7 +223,7 @@ fn garbage_does_not_split_a_page() {
     }
     let mut last = page.split(true).expect("it is full");
     last.set_data(0, &[16], &[]);
-    last.bytes.reserve(2 * BYTES_MAX);
+    last.bytes.reserve(2 * MEMTABLE.page_bytes_max.get());
     for len in 1..500 {
         last.set_data(0, &[16], &vec![0; len]);
         assert!(last.split(false).is_none());

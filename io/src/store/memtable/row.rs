@@ -6,9 +6,7 @@ use bytes::Bytes;
 use quorate_core::{Value, ValueTail};
 
 use crate::store::tail::StoreTail;
-
-/// The longest head that is copied into its page.
-const INLINE_BYTES_MAX: usize = 512;
+use crate::tuning::storage::MEMTABLE;
 
 /// The part of a row that is not in the buffer of its page.
 #[derive(Clone)]
@@ -24,7 +22,9 @@ impl RowItem {
     pub(super) fn of(value: Option<Value>) -> (Bytes, Self) {
         match value {
             None => (Bytes::new(), Self::Tombstone),
-            Some(value) if value.parts().0.len() > INLINE_BYTES_MAX => (Bytes::new(), Self::Shared(Arc::new(value))),
+            Some(value) if MEMTABLE.inline_head_bytes_max.is_exceeded_by(value.parts().0.len()) => {
+                (Bytes::new(), Self::Shared(Arc::new(value)))
+            }
             Some(value) => {
                 let (head, tail) = value.into_parts();
                 (head, Self::Inline(tail))
