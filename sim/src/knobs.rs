@@ -13,6 +13,13 @@ use quorate_sim::plan::{PlanError, RunPlan};
 /// A seed draws one of these as the share of knobs that it changes. Some seeds run with the production values.
 const CHANGED_PER_MILLE: [u32; 5] = [0, 100, 300, 500, 800];
 
+const CHUNK_BYTES: &str = "snapshot.chunk_bytes";
+/// The bytes of a write in the state, besides its padding.
+const ROW_BYTES: u64 = 100;
+/// The limits on the chunks of a snapshot, and on their latencies together.
+const CHUNKS_MAX: u64 = 1_000;
+const TRANSFER_US_MAX: u64 = 1_000_000;
+
 /// The knobs of the production crates, and the settings of a node that a plan sets in the same way.
 pub fn all() -> Vec<KnobSpec> {
     [of_production(), quorate_sim::knobs()].concat()
@@ -29,8 +36,9 @@ pub fn of_production() -> Vec<KnobSpec> {
     crates.concat()
 }
 
-/// The knobs that a seed changes. Each has its own random stream, so a new knob changes no other.
-pub fn draw(seed: u64) -> BTreeMap<String, u64> {
+/// The knobs that the seed of a plan changes. Each has its own random stream, so a new knob changes no other.
+pub fn draw(plan: &RunPlan) -> BTreeMap<String, u64> {
+    let seed = plan.seed;
     let choice = SplitMix::labelled(seed, "knobs").below(CHANGED_PER_MILLE.len() as u64);
     let mut values = BTreeMap::new();
     for knob in all() {
@@ -39,7 +47,19 @@ pub fn draw(seed: u64) -> BTreeMap<String, u64> {
             values.insert(knob.name.to_owned(), draw_value(&knob.drawn, &mut rng));
         }
     }
+    if let Some(chunk_bytes) = values.get_mut(CHUNK_BYTES) {
+        *chunk_bytes = chunk_bytes_min(plan).max(*chunk_bytes);
+    }
     values
+}
+
+/// The smallest chunks with which a snapshot of the plan's state takes neither much CPU time nor many round trips.
+fn chunk_bytes_min(plan: &RunPlan) -> u64 {
+    let workload = &plan.workload;
+    // With a history, the state retains every write.
+    let state_bytes = workload.operations() * (workload.padding_bytes as u64 + ROW_BYTES);
+    let chunks_max = (TRANSFER_US_MAX / plan.setup.latency_us.max(1)).clamp(1, CHUNKS_MAX);
+    state_bytes / chunks_max
 }
 
 /// Each power of two above the start of the range is equally likely, so the value is often the smallest.
@@ -99,7 +119,7 @@ mod tests {
 
     #[test]
     fn every_knob_is_drawn_within_its_range() {
-        let seeds: Vec<_> = (0..200).map(draw).collect();
+        let seeds: Vec<_> = (0..200).map(|seed| draw(&RunPlan::new(seed, 3, 1_000))).collect();
         for knob in all() {
             let values: Vec<_> = seeds.iter().filter_map(|values| values.get(knob.name)).collect();
             assert!(values.iter().any(|value| **value != knob.default), "{} keeps its default", knob.name);

@@ -66,11 +66,6 @@ const CHUNK_MAGIC: [u8; 4] = *b"QSNC";
 const TRAILER_MAGIC: [u8; 4] = *b"QSNT";
 const PAIR_HEADER_BYTES: usize = 8;
 
-/// A chunk below [`CHUNK_BYTES`] has at least the bytes of all earlier chunks, divided by this.
-const GROWTH_DIVISOR: u64 = 8;
-/// The most pieces below [`CHUNK_BYTES`] that a value is split into.
-const SMALL_PIECES_MAX: usize = 4;
-
 /// Why bytes are not a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
@@ -206,7 +201,7 @@ impl ChunkWriter {
         if key.len() > KEY_BYTES_MAX {
             return Err(SnapshotError::TooLarge);
         }
-        let piece_bytes = self.chunk_bytes().max(value.len().div_ceil(SMALL_PIECES_MAX).min(CHUNK_BYTES));
+        let piece_bytes = SNAPSHOT.chunk_bytes.get();
         probe!("snapshot: a value is split across chunks", value.len() > piece_bytes);
         let mut rest = value;
         while rest.len() > piece_bytes {
@@ -217,13 +212,6 @@ impl ChunkWriter {
         }
         probe!("snapshot: a value exactly fills its last piece", rest.len() == piece_bytes);
         self.put(key, rest)
-    }
-
-    /// The size of the next chunk, which in production is always [`CHUNK_BYTES`]. The simulator's chunks start smaller
-    /// and grow: so they split values of any length, but a large state still takes few round trips.
-    fn chunk_bytes(&self) -> usize {
-        let grown = (self.tally.bytes / GROWTH_DIVISOR).min(CHUNK_BYTES as u64);
-        SNAPSHOT.chunk_bytes.get().max(grown as usize)
     }
 
     fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), SnapshotError> {
@@ -239,7 +227,7 @@ impl ChunkWriter {
 
     /// Whether a chunk is complete, so that [`ChunkWriter::finish_chunk`] should be called.
     pub fn is_full(&self) -> bool {
-        !self.cut.is_empty() || SNAPSHOT.chunk_bytes.record(self.body.len() >= self.chunk_bytes())
+        !self.cut.is_empty() || SNAPSHOT.chunk_bytes.is_reached_by(self.body.len())
     }
 
     /// Closes the oldest chunk and returns it encoded; `None` if there is no pair.
@@ -351,8 +339,6 @@ pub struct ChunkVerifier {
     last_key: Option<Bytes>,
     /// A pair whose value continues in the next chunk: its key, and the pieces so far.
     partial: Option<(Bytes, Vec<Bytes>)>,
-    /// Whether the transfer was ever interrupted within a value.
-    was_cut_off: bool,
 }
 
 impl ChunkVerifier {
@@ -365,7 +351,6 @@ impl ChunkVerifier {
         if sequence != self.tally.chunks {
             return Err(SnapshotError::Inconsistent("a chunk is missing, duplicated or out of order"));
         }
-        probe!("snapshot: a transfer resumes within a value", self.was_cut_off);
         let is_one_piece = is_cut && pairs.len() == 1;
         let (first, piece) = pairs.first_mut().expect("a chunk has a pair");
         if let Some((key, mut pieces)) = self.partial.take() {
@@ -404,7 +389,7 @@ impl ChunkVerifier {
     /// The point at which a stateless sender can resume; `None` if it must send everything. Drops an incomplete value,
     /// which is sent again.
     pub fn resume(&mut self) -> Option<ResumePoint> {
-        self.was_cut_off |= self.partial.is_some();
+        probe!("snapshot: a transfer is interrupted within a value", self.partial.is_some());
         self.partial = None;
         self.last_key.clone().map(|after| ResumePoint { tally: self.tally, after })
     }

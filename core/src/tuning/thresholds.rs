@@ -7,9 +7,8 @@ use super::knob::secs;
 crate::tuning! {
     /// Snapshots and backups.
     pub const SNAPSHOT: SnapshotTuning = "snapshot" {
-        /// The size at which a chunk is closed, and the length of the pieces of a longer value. Below the default it is
-        /// only the size of the first chunks: see `ChunkWriter::chunk_bytes`.
-        chunk_bytes: usize = 256 << 10, drawn 8..=4 << 10;
+        /// The size at which a chunk is closed, and the length of the pieces of a longer value.
+        chunk_bytes: usize = 256 << 10, drawn 16..=16 << 10;
     }
 
     /// The WAL writer.

@@ -37,7 +37,7 @@ quorate_core::tuning! {
     }
 
     /// The apply loop.
-    pub(crate) const APPLY: ApplyTuning = "apply" {
+    pub(crate) const APPLY: ApplyTuning = "apply_loop" {
         /// How many entries are applied at most before they are published and their proposers get responses.
         publish_every: usize = 128, drawn 1..=8;
         /// A digest is kept at every index that is a multiple of this.

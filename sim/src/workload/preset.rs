@@ -69,12 +69,12 @@ impl Preset {
     /// The plan of a seed.
     pub fn draw(self, seed: u64) -> RunPlan {
         let mut plan = RunPlan::draw(seed);
-        plan.knobs = knobs::draw(seed);
         let drawn = if self == Self::Mixed { Features::draw(&plan) } else { Features::of_version(&plan) };
         plan.workload.api = format!("{}{drawn}", name_of(&self));
         if let Ok(features) = features_of(&plan) {
             tasks::adapt(&mut plan, &features);
         }
+        plan.knobs = knobs::draw(&plan);
         plan
     }
 

@@ -8,7 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_core::bootstrap::{Announcement, DEFAULT_TOKEN};
-use quorate_core::membership::{CAUGHT_UP_ENTRIES, Change, ChangeDecision, LeaderView, MemberProgress, Proposal, find};
+use quorate_core::membership::{Change, ChangeDecision, LeaderView, MemberProgress, Proposal, find};
+use quorate_core::tuning::MEMBERSHIP;
 use quorate_core::wire::MemberErrorKind::{Conflict, NotFound, OtherToken, Unreachable};
 use quorate_core::wire::{MemberAction, MemberDone, MemberRequest, Reason, Request, WriteError};
 use quorate_core::{LogId, Member, Membership, NodeId, probe};
@@ -362,7 +363,7 @@ impl MemberChanges {
         if state.disk_full && !self.space.disk_full() {
             return Err(rejected(Conflict, format!("the disk of {name:?} is full: it would reject writes")));
         }
-        if state.behind.is_some_and(|entries| entries > CAUGHT_UP_ENTRIES) {
+        if state.behind.is_some_and(|entries| MEMBERSHIP.caught_up_entries.is_exceeded_by(entries)) {
             return Err(rejected(Conflict, format!("{name:?} has not caught up; try again later")));
         }
         self.leaders.transfer_to(next, time_left(deadline)).await;
