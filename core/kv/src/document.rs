@@ -1,6 +1,7 @@
 //! JSON documents, which are validated and then stored verbatim.
 
 use bytes::Bytes;
+use quorate_core::probe;
 use serde_json::value::RawValue;
 
 /// The maximum nesting depth of a document. Many parsers stop at about 100 (Ruby, protobuf) or 128 (`serde_json`)
@@ -122,7 +123,9 @@ fn after_string(mut json: &str) -> Option<&str> {
 fn too_deep(json: &[u8]) -> Option<NotJson> {
     let opens = |byte: &&u8| matches!(byte, b'[' | b'{');
     // The fast path for nearly every document: counting is vectorized.
-    if json.iter().filter(opens).count() <= DEPTH_MAX {
+    let containers = json.iter().filter(opens).count();
+    if containers <= DEPTH_MAX {
+        probe!("limits: a document has as many containers as the maximum depth", containers == DEPTH_MAX);
         return None;
     }
     let mut depth = 0;
@@ -139,6 +142,7 @@ fn too_deep(json: &[u8]) -> Option<NotJson> {
         }
         depth > DEPTH_MAX
     })?;
+    probe!("limits: a document nests above the maximum depth");
     let line_begin = json[..at].iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
     Some(NotJson {
         reason: format!("arrays and objects nest deeper than {DEPTH_MAX} levels"),

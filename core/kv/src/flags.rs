@@ -22,11 +22,10 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::{StateMut, StateRef};
 
+use crate::tuning::APPLY;
 use crate::{Retention, Settings};
 
 pub(crate) const FLAGS: &[u8] = b"mflags";
-/// Removed members stay recorded, until there are more records than this.
-const RECORDS_MAX: usize = 128;
 
 /// The values of a member's flags for the replicated limits.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -79,7 +78,7 @@ impl MemberFlags {
         let retention = Retention { seconds: winner(Limit::Retention).retention_s, ..retention };
         all.retain(|record| record.name != self.name);
         all.push(self);
-        all.drain(..all.len().saturating_sub(RECORDS_MAX));
+        all.drain(..all.len() - APPLY.flag_records_max.limit(all.len()));
         state.put(Bytes::from_static(FLAGS), Records { all }.encode_to_vec().into());
         (settings, retention)
     }

@@ -8,7 +8,7 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_core::{StateMut, StateRef};
+use quorate_core::{StateMut, StateRef, probe};
 
 use crate::quota::Quota;
 use crate::{KvError, KvResult};
@@ -90,6 +90,7 @@ impl MemberRegistry {
     /// Stores the registry, if it is the next edition.
     pub(crate) fn write(&self, state: &mut dyn StateMut, quota: &mut Quota) -> KvResult<()> {
         if self.edition.checked_sub(1) != Some(Self::read(state).edition) {
+            probe!("members: a registry was derived from an outdated edition");
             return Err(KvError::Outdated);
         }
         let has = |kind| self.alarms.iter().any(|alarm| alarm.kind == kind);

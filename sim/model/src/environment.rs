@@ -7,6 +7,7 @@ use crate::api::Request;
 use crate::api::kv::{History, KvRequest, List};
 use crate::api::lease::LeaseRequest;
 use crate::api::settings::{Limits, Retention};
+use crate::state::thresholds::Thresholds;
 
 #[derive(Clone, Debug, Default)]
 pub struct Environment {
@@ -19,6 +20,7 @@ pub struct Environment {
     /// Whether the clock of a node may jump ahead, which shortens its timers.
     pub has_clock_steps: bool,
     pub raft: crate::raft::Raft,
+    pub thresholds: Thresholds,
 }
 
 /// The options that may differ between nodes.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use model::api::settings;
 use model::environment::{Environment, NodeOptions};
+use model::state::thresholds::Thresholds;
 use quorate::Work;
 use quorate_kv::{Limits, Retention};
 use quorate_sim::SplitMix;
@@ -61,6 +62,7 @@ pub(super) fn environment(setup: &Setup, nodes: impl Iterator<Item = u64>) -> En
     let revision_retention = revision_retention.map(u64::cast_signed);
     let has_clock_steps = setup.plan.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::ClockStep(..)));
     let mut environment = Environment { initial, revision_retention, has_clock_steps, ..Environment::default() };
+    environment.thresholds = thresholds(&setup.plan);
     for node in nodes {
         environment.nodes.entry(node).or_insert_with(|| {
             let (limits, options) = of_node(setup, node);
@@ -78,6 +80,34 @@ pub(super) fn environment(setup: &Setup, nodes: impl Iterator<Item = u64>) -> En
         });
     }
     environment
+}
+
+/// The knobs of the state machine in the model's terms.
+fn thresholds(plan: &RunPlan) -> Thresholds {
+    let value = |name| crate::knobs::value(plan, name);
+    let is_changed = |name| plan.knobs.contains_key(name);
+    let mut thresholds = Thresholds {
+        txn_small_parts: value("apply.txn_small_parts") as usize,
+        txn_read_bytes_max: value("apply.txn_read_bytes_max"),
+        retention_marks: value("apply.retention_marks") as u32,
+        expiry_due_max: value("apply.expiry_due_max") as usize,
+        idempotency_lifetime: Duration::from_millis(value("apply.idempotency_age_max")),
+        idempotency_response_bytes: value("apply.idempotency_response_bytes_max") as usize,
+        ..Thresholds::default()
+    };
+    if is_changed("apply.usage_scan_rows") || is_changed("apply.usage_scan_bytes") {
+        // A few keys can exceed a drawn limit.
+        thresholds.counted_at_once_bytes = 0;
+    }
+    // A run cannot fill the idempotency records of production. Records that fill up keep less.
+    if is_changed("apply.idempotency_records_max") || is_changed("apply.idempotency_bytes_max") {
+        let age_min = Duration::from_millis(value("apply.idempotency_age_min"));
+        thresholds.idempotency_lifetime = thresholds.idempotency_lifetime.min(age_min);
+    }
+    if is_changed("apply.idempotency_bytes_max") {
+        thresholds.idempotency_response_bytes = value("apply.idempotency_short_response_bytes") as usize;
+    }
+    thresholds
 }
 
 fn draw_limits(workload: &Workload, default: Limits, rng: &mut SplitMix) -> Limits {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use quorate_core::StateMut;
+use quorate_core::{StateMut, probe};
 use sha2::{Digest, Sha256};
 
 use super::bolt::{BoltEntry, BoltReader};
@@ -190,7 +190,10 @@ impl<'a> Conversion<'a> {
         let before = match (&key.last, &put) {
             (Previous::Record(_), _) | (_, Some(_)) => key.last.clone(),
             // The compaction has removed the deleted record. No reader sees it.
-            (Previous::Nothing, None) if at.main == self.history_from => Previous::Record(compacted_record()),
+            (Previous::Nothing, None) if at.main == self.history_from => {
+                probe!("etcd snapshot: its compacted revision is a delete");
+                Previous::Record(compacted_record())
+            }
             (_, None) => return Ok(()),
         };
         let links = match &before {

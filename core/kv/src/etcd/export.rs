@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use prost::Message as _;
-use quorate_core::{LogId, StateRef, Value};
+use quorate_core::{LogId, StateRef, Value, probe};
 use sha2::{Digest, Sha256};
 
 use super::bolt::{BoltLayout, BoltWriter};
@@ -28,6 +28,7 @@ use crate::mvcc::record::{Record, Revision};
 use crate::mvcc::state::compacted;
 use crate::mvcc::visible::Visible;
 use crate::rows::RECORD;
+use crate::tuning::ETCD_FILES;
 use crate::{KeyRange, each_lease, last_compaction, lease};
 
 const INLINE: u8 = 0;
@@ -35,8 +36,6 @@ const DELETE: u8 = 1;
 const CURRENT: u8 = 2;
 const REPLACED: u8 = 3;
 
-/// The approximate size of a part of the output, and of the values that are prefetched together.
-const PART_BYTES: usize = 256 << 10;
 const HASH_BYTES: u64 = 32;
 
 /// Writes the snapshot of one state in parts. Every call must get that same state.
@@ -132,7 +131,7 @@ impl SnapshotWriter {
             return Ok(hash.map(|hash| hash.finalize().to_vec().into()));
         };
         let mut has_more = true;
-        while has_more && pass.bolt.ready_bytes() < PART_BYTES {
+        while has_more && pass.bolt.ready_bytes() < ETCD_FILES.export_part_bytes.get() {
             has_more = pass.write_batch(state)?;
         }
         if !has_more {
@@ -176,7 +175,7 @@ impl Pass {
     fn write_batch(&mut self, state: &dyn StateRef) -> EtcdResult<bool> {
         let mut batch = Vec::new();
         let mut bytes = 0;
-        while bytes < PART_BYTES
+        while bytes < ETCD_FILES.export_part_bytes.get()
             && let Some(entry) = self.next_entry()?
         {
             bytes += entry.key.len() + entry.value.len();
@@ -196,7 +195,7 @@ impl Pass {
             }
             self.push(entry, value, len);
         }
-        Ok(bytes >= PART_BYTES)
+        Ok(ETCD_FILES.export_part_bytes.is_reached_by(bytes))
     }
 
     fn push(&mut self, entry: Entry, value: Bytes, len: usize) {
@@ -270,6 +269,7 @@ impl EntryList {
             let deleted = visible.deleted_at(&key, &record);
             if let Some(main) = deleted.filter(|deleted| *deleted >= compacted) {
                 // The delete is not swept yet, so it has no history row.
+                probe!("etcd snapshot: it includes a delete that is not swept yet");
                 self.add_change(Revision { main, sub: u32::MAX }, &key, &[&[DELETE]]);
             }
             deleted.is_some_and(|deleted| deleted <= compacted) || self.add_record(&key, record, &[])

@@ -9,11 +9,11 @@ use super::bolt::{self, BoltReader};
 use super::convert::{Conversion, Revisions, Summary};
 use super::error::{EtcdResult, corrupt};
 use super::staging::{Scratch, StagedState};
+use crate::tuning::ETCD_FILES;
 
 const HASH_BYTES: usize = 32;
 /// The length of a database is a multiple of this, which tells whether a hash follows.
 const BLOCK_BYTES: u64 = 512;
-const READ_BYTES: usize = 1 << 20;
 
 /// Whether a file that starts with these bytes, at least 20, is an etcd snapshot or database.
 pub fn is_etcd_snapshot(start: &[u8]) -> bool {
@@ -69,8 +69,9 @@ impl EtcdSnapshot {
     pub fn open(file: Arc<dyn File>) -> EtcdResult<Self> {
         let len = file.len()?;
         let mut hash = SnapshotHash::default();
-        let mut buffer = vec![0; READ_BYTES];
+        let mut buffer = vec![0; ETCD_FILES.snapshot_read_bytes.get()];
         while let read @ 1.. = file.read_at(hash.len, &mut buffer)? {
+            ETCD_FILES.snapshot_read_bytes.record(read == buffer.len());
             hash.push(&buffer[..read]);
         }
         let has_hash = hash.finish()?;

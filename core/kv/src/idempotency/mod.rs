@@ -13,9 +13,10 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::{StateMut, StateRef};
 
-pub(crate) use self::records::{BOUNDS, ROWS};
 use self::records::{Bounds, Records};
+pub(crate) use self::records::{ROWS, bounds};
 use crate::api::TxnResponse;
+use crate::tuning::APPLY;
 use crate::{KvError, KvOutcome, KvResponse, Malformed};
 
 /// The first byte of an idempotent command: field 15, which no other command has.
@@ -141,11 +142,13 @@ impl IdempotentCommand {
         let whole = CachedResponse { choice: self.choice, answer: response.clone(), is_cut: false };
         let KvResponse { revision, outcome } = KvResponse::decode(response).ok()?;
         let cut = |succeeded| KvOutcome::Txn(TxnResponse { succeeded, ..Default::default() });
+        let fits = !APPLY.idempotency_short_response_bytes.is_exceeded_by(response.len())
+            || !APPLY.idempotency_response_bytes_max.record(response.len() > bytes_max);
         let short = match outcome {
             Err(KvError::NoSpace | KvError::Corrupt | KvError::TooMuchWork | KvError::InvalidCommand) => return None,
             // Older binaries build the whole response, and must cache the same bytes.
             Ok(KvOutcome::ResponseTooLarge { succeeded }) => cut(succeeded),
-            _ if response.len() <= bytes_max => return Some(whole),
+            _ if fits => return Some(whole),
             Ok(KvOutcome::Txn(txn)) => cut(txn.succeeded),
             _ => KvOutcome::Empty,
         };

@@ -14,10 +14,11 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message as _;
-use quorate_core::{StateMut, StateRef};
+use quorate_core::{StateMut, StateRef, probe};
 
 use super::CachedResponse;
 use crate::rows::{nanos, row};
+use crate::tuning::APPLY;
 
 const RECORD: u8 = b'i';
 const ORDER: u8 = b'j';
@@ -27,19 +28,16 @@ const TOTALS: &[u8] = b"mreceipts";
 pub(crate) const ROWS: [&[u8]; 4] = [&[RECORD], &[ORDER], &[USER_USAGE], TOTALS];
 const HAS_USER: u64 = 1 << 63;
 
-/// The most records that one write evicts. Together they weigh more than the largest record that it can add.
-const REMOVED_MAX: usize = 1_000;
-/// A response up to this size is never truncated. Responses about a single key or lease are shorter.
-const SHORT_RESPONSE_BYTES: usize = 256;
-
-/// These bounds affect `apply`: a change needs a new machine version.
-pub(crate) const BOUNDS: Bounds = Bounds {
-    age_min: Duration::from_secs(60),
-    age_max: Duration::from_secs(24 * 3_600),
-    count_max: 500_000,
-    bytes_max: 64 << 20,
-    response_bytes_max: 64 << 10,
-};
+/// The bounds that `apply` uses.
+pub(crate) fn bounds() -> Bounds {
+    Bounds {
+        age_min: APPLY.idempotency_age_min.get(),
+        age_max: APPLY.idempotency_age_max.get(),
+        count_max: APPLY.idempotency_records_max.get(),
+        bytes_max: APPLY.idempotency_bytes_max.get(),
+        response_bytes_max: APPLY.idempotency_response_bytes_max.get(),
+    }
+}
 
 /// Above half of `count_max` or `bytes_max`, records older than `age_min` are evicted. Above three quarters of
 /// `bytes_max`, only short responses are cached. At either limit, idempotent writes are rejected: evicting a young
@@ -61,7 +59,9 @@ pub(super) struct IdempotencyRecord {
 
 /// The record of a key, unless it has expired.
 pub(super) fn find(bounds: &Bounds, state: &dyn StateMut, now: Duration, key: &[u8]) -> Option<IdempotencyRecord> {
-    read_record(state, key).filter(|record| now.saturating_sub(record.time) < bounds.age_max)
+    let record = read_record(state, key)?;
+    let is_expired = APPLY.idempotency_age_max.record(now.saturating_sub(record.time) >= bounds.age_max);
+    (!is_expired).then_some(record)
 }
 
 pub(super) fn read_record(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<IdempotencyRecord> {
@@ -86,18 +86,27 @@ impl Records {
     pub(super) fn swept(bounds: &Bounds, state: &mut dyn StateMut, now: Duration) -> Self {
         let before = Self::read(state).unwrap_or_default();
         let mut records = before;
-        for _ in 0..REMOVED_MAX {
+        while !APPLY.idempotency_evicted_max.is_reached_by(records.first - before.first) {
             let Some(AgeEntry { time, weight, user, key }) = records.oldest(state) else { break };
             let is_crowded = records.count() >= bounds.count_max / 2 || records.bytes >= bounds.bytes_max / 2;
-            if now.saturating_sub(time) < if is_crowded { bounds.age_min } else { bounds.age_max } {
+            let age = now.saturating_sub(time);
+            let is_due = if is_crowded {
+                APPLY.idempotency_age_min.record(age >= bounds.age_min)
+            } else {
+                age >= bounds.age_max
+            };
+            if !is_due {
                 break;
             }
             // The key may have been reused since this record expired.
             if read_record(state, &key).is_some_and(|record| record.number == records.first) {
                 state.delete(&row(RECORD, &key));
+            } else {
+                probe!("idempotency: the key of an evicted record has a newer record");
             }
             state.delete(&row(ORDER, &records.first.to_be_bytes()));
             if let Some(user) = user {
+                probe!("idempotency: an eviction frees a part of a user's share");
                 let UserUsage { count, bytes } = UserUsage::read(state, &user);
                 UserUsage { count: count.saturating_sub(1), bytes: bytes.saturating_sub(weight) }.write(state, &user);
             }
@@ -114,9 +123,14 @@ impl Records {
     pub(super) fn capacity(&self, bounds: &Bounds, state: &dyn StateMut, user: Option<&str>) -> Option<usize> {
         let is_tight = self.bytes >= bounds.bytes_max / 4 * 3;
         let own = user.map(|user| UserUsage::read(state, user.as_bytes())).unwrap_or_default();
-        let has_capacity =
-            self.count() + own.count / 2 < bounds.count_max && self.bytes + own.bytes / 2 < bounds.bytes_max;
-        has_capacity.then_some(if is_tight { SHORT_RESPONSE_BYTES } else { bounds.response_bytes_max })
+        if APPLY.idempotency_records_max.record(self.count() + own.count / 2 >= bounds.count_max)
+            || APPLY.idempotency_bytes_max.record(self.bytes + own.bytes / 2 >= bounds.bytes_max)
+        {
+            probe!("idempotency: a user's share is full", self.count() < bounds.count_max && !is_tight);
+            return None;
+        }
+        probe!("idempotency: only a short response would be cached", is_tight);
+        Some(if is_tight { APPLY.idempotency_short_response_bytes.get() } else { bounds.response_bytes_max })
     }
 
     pub(super) fn add(

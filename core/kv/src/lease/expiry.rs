@@ -5,11 +5,12 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use quorate_core::{Context, StateMut, StateRef, Work};
+use quorate_core::{Context, StateMut, StateRef, Work, probe};
 
 use crate::lease::{DEADLINE, LEASE, Lease, TTL_S_MAX, TTL_S_MIN, deadline_row, id_row, lease, read, write};
 use crate::mvcc::write::WriteTxn;
 use crate::rows::{RevisionCounter, after_prefix, attached_row, nanos};
+use crate::tuning::APPLY;
 use crate::{KvError, KvResult, V4_WORK_BUDGET};
 
 /// The row with the last processed deadline, in ns.
@@ -20,12 +21,12 @@ pub(crate) const NEXT: &[u8] = b"mnext";
 /// The value of that row if there is no deadline.
 const NEVER: Duration = Duration::from_nanos(u64::MAX);
 
-/// The most leases and keys that one call processes: other commands wait meanwhile.
-const DUE_MAX: usize = 1_000;
-
 /// Creates a lease. Returns its TTL.
 pub(crate) fn grant(state: &mut dyn StateMut, context: &Context, id: i64, ttl_s: i64) -> KvResult<i64> {
+    probe!("limits: a TTL is at the maximum", ttl_s == TTL_S_MAX);
+    probe!("limits: a TTL is below the minimum", ttl_s < TTL_S_MIN);
     if ttl_s > TTL_S_MAX {
+        probe!("limits: a TTL is above the maximum");
         return Err(KvError::TtlTooLarge);
     }
     if id == 0 || lease(state, id).is_some() {
@@ -45,7 +46,8 @@ pub(crate) fn grant(state: &mut dyn StateMut, context: &Context, id: i64, ttl_s:
 
 /// Renews a lease. Returns its TTL; `None` if it does not exist.
 pub(crate) fn renew(state: &mut dyn StateMut, now: Duration, id: i64) -> Option<i64> {
-    let (Lease { ttl_s, .. }, deadline) = read(state, id)?;
+    let (Lease { ttl_s, expires }, deadline) = read(state, id)?;
+    probe!("lease: a renewal arrives between the expiry and its tick", expires <= now);
     write(state, id, Lease { ttl_s, expires: now + Duration::from_secs(ttl_s.unsigned_abs()) }, deadline);
     Some(ttl_s)
 }
@@ -125,19 +127,20 @@ pub(crate) fn expire(state: &mut dyn StateMut, context: &Context, step: Work) {
     if next.is_some_and(|next| next > now) {
         return;
     }
-    let first = deadlines(state, DUE_MAX);
-    let is_all = first.len() < DUE_MAX;
+    let due_max = APPLY.expiry_due_max.get();
+    let first = deadlines(state, due_max);
+    let is_all = first.len() < due_max;
     let mut due: BTreeSet<_> = first.into_iter().take_while(|(time, _)| *time <= now).collect();
     let mut done = 0;
     let mut last = None;
-    while done < DUE_MAX
+    while done < due_max
         && let Some((time, id)) = due.pop_first()
     {
         state.delete(&deadline_row(time, id));
         done += 1;
         last = Some(time);
         match read(state, id) {
-            None => {}
+            None => probe!("lease: the deadline of a revoked lease is due"),
             // The row belongs to an earlier lease with the same id.
             Some((_, Some(deadline))) if deadline != time => {}
             // The lease was renewed since.
@@ -149,12 +152,17 @@ pub(crate) fn expire(state: &mut dyn StateMut, context: &Context, step: Work) {
                 }
                 // The new deadline may be due, too. Beyond the loaded ones, it must wait for those in between.
                 if lease.expires <= now && (is_all || due.last().is_some_and(|last| next < *last)) {
+                    probe!("lease: a renewed lease is due again at the same tick");
                     due.insert(next);
+                } else {
+                    probe!("lease: a renewed lease is due again but waits for the next tick", lease.expires <= now);
                 }
             }
             Some(_) => done += end(state, id, step),
         }
     }
+    APPLY.expiry_due_max.record(done >= due_max);
+    probe!("lease: a tick leaves due deadlines to the next one", !due.is_empty());
     if let Some(last) = last {
         put_time(state, LAST_DEADLINE, last);
     }

@@ -74,7 +74,7 @@ fn write_idempotent(context: &Context, user: Option<&str>, command: &Bytes, stat
     let user = user.filter(|_| context.version >= V4_WORK_BUDGET);
     let execute = |command: &_, state: &mut dyn StateMut| write(context, command, state);
     match IdempotentCommand::from_command(command) {
-        Ok(command) => command.apply(&idempotency::BOUNDS, context.time, user, state, execute).into_response(),
+        Ok(command) => command.apply(&idempotency::bounds(), context.time, user, state, execute).into_response(),
         Err(malformed) => legacy::invalid(revision(state), malformed.0),
     }
 }

@@ -12,7 +12,7 @@
 use std::ops::Bound;
 
 use bytes::{Buf, Bytes};
-use quorate_core::{StateMut, StateRef, Work};
+use quorate_core::{StateMut, StateRef, Work, probe};
 
 use super::history::{HistoryEntry, TOMBSTONE, change_row, revision_of, tombstone};
 use super::record::Revision;
@@ -20,12 +20,9 @@ use super::state::HistoryState;
 use super::sweep;
 use crate::V4_WORK_BUDGET;
 use crate::rows::{RevisionCounter, row};
+use crate::tuning::APPLY;
 
 const CURSOR: &[u8] = b"mremoving";
-/// The step before each write.
-const WRITE_STEP: Work = Work { rows: 4, bytes: 256 << 10 };
-/// The step at a deadline. It shrinks with a small work budget, and while writes, which it would delay, keep pace.
-const TICK_STEP: Work = Work { rows: 1_000, bytes: 16 << 20 };
 
 /// What triggers a step.
 #[derive(Clone, Copy)]
@@ -36,12 +33,20 @@ pub(crate) enum Trigger {
 
 /// Makes one step, while the history [is compacting](HistoryState::is_compacting).
 pub(crate) fn step(state: &mut dyn StateMut, version: u32, history: &mut HistoryState, trigger: Trigger) {
-    let limit = match trigger {
-        Trigger::Write => WRITE_STEP,
-        Trigger::Tick if version < V4_WORK_BUDGET => TICK_STEP,
-        Trigger::Tick => Work { rows: TICK_STEP.rows.min(history.quota.work_max().rows / 8), ..TICK_STEP },
+    let (rows, bytes) = match trigger {
+        Trigger::Write => (APPLY.compaction_write_rows, APPLY.compaction_write_bytes),
+        Trigger::Tick => (APPLY.compaction_tick_rows, APPLY.compaction_tick_bytes),
     };
-    if version < V4_WORK_BUDGET { restart(state, history, limit.rows) } else { resume(state, history, trigger, limit) }
+    if version < V4_WORK_BUDGET {
+        return restart(state, history, rows.get());
+    }
+    let mut limit = Work { rows: rows.get(), bytes: bytes.get() };
+    if matches!(trigger, Trigger::Tick) {
+        limit.rows = limit.rows.min(history.quota.work_max().rows / 8);
+    }
+    let used = resume(state, history, trigger, limit);
+    rows.record(used.rows >= rows.get());
+    bytes.record(used.bytes >= bytes.get());
 }
 
 /// After a write that added several history rows, sweeps or removes twice as many: old rows go faster than new ones
@@ -54,25 +59,29 @@ pub(crate) fn keep_pace(state: &mut dyn StateMut, before: RevisionCounter) {
         added = revision_of(row).map_or(0, |at| u64::from(at.sub) + 1);
         false
     });
-    let Some(mut history) = HistoryState::read(state).filter(|_| 2 * added > WRITE_STEP.rows) else { return };
-    let bytes = (2 * after.written.saturating_sub(before.written)).max(WRITE_STEP.bytes);
+    let is_batch = 2 * added > APPLY.compaction_write_rows.get();
+    let Some(mut history) = HistoryState::read(state).filter(|_| is_batch) else { return };
+    let bytes = (2 * after.written.saturating_sub(before.written)).max(APPLY.compaction_write_bytes.get());
     // The cap keeps a large delete from taking even longer.
     let work_max = history.quota.work_max();
     let limit = Work { rows: (2 * added).min(work_max.rows / 4), bytes: bytes.min(work_max.bytes) };
     if before.is_sweeping {
+        probe!("sweep: a large write sweeps to keep pace");
         sweep::step(state, limit);
     } else if history.is_compacting() {
+        probe!("compaction: a large write compacts to keep pace");
         resume(state, &mut history, Trigger::Write, limit);
         history.write(state);
     }
 }
 
-/// Continues from the cursor.
-fn resume(state: &mut dyn StateMut, history: &mut HistoryState, trigger: Trigger, mut limit: Work) {
+/// Continues from the cursor. Returns the work that it did.
+fn resume(state: &mut dyn StateMut, history: &mut HistoryState, trigger: Trigger, mut limit: Work) -> Work {
     let stored = CompactionCursor::read(state);
     let mut cursor = match stored {
         // The revision that was being summed is compacted now, too.
         Some(cursor) if cursor.exempt.is_some() && cursor.next.main < history.compacted => {
+            probe!("compaction: the revision that was being summed is compacted too");
             CompactionCursor::at(cursor.next.main)
         }
         Some(cursor) => cursor,
@@ -80,11 +89,16 @@ fn resume(state: &mut dyn StateMut, history: &mut HistoryState, trigger: Trigger
     };
     match trigger {
         Trigger::Write => cursor.writes = cursor.writes.saturating_add(1),
-        Trigger::Tick => limit.rows /= 1 + u64::from(std::mem::take(&mut cursor.writes)) / WRITE_STEP.rows,
+        Trigger::Tick => {
+            let divisor = 1 + u64::from(std::mem::take(&mut cursor.writes)) / APPLY.compaction_write_rows.get();
+            probe!("compaction: a tick does less because writes keep pace", divisor > 1);
+            limit.rows /= divisor;
+        }
     }
     let sums = history.quota.settings.is_some();
     let end = Revision { main: history.compacted + u64::from(sums), sub: 0 };
-    let (changes, is_all) = changes(state, cursor.next, end, limit);
+    let OldChanges { changes, used, is_all } = changes(state, cursor.next, end, limit);
+    probe!("compaction: a step resumes within a revision", changes.first().is_some_and(|first| first.at.sub > 0));
     for old in &changes {
         if old.at.main < history.compacted {
             old.remove(state, history);
@@ -94,20 +108,23 @@ fn resume(state: &mut dyn StateMut, history: &mut HistoryState, trigger: Trigger
         cursor.next = old.at.next();
     }
     if !is_all {
-        return cursor.write(state);
+        cursor.write(state);
+        return used;
     }
     history.removed = history.compacted;
     history.quota.exempt = cursor.exempt.unwrap_or(0);
     if stored.is_some() {
         state.delete(CURSOR);
     }
+    used
 }
 
 /// Before [`V4_WORK_BUDGET`], a step starts at a revision's first row, and the last step sums the whole compacted
 /// revision.
 fn restart(state: &mut dyn StateMut, history: &mut HistoryState, rows: u64) {
     let [first, end] = [history.removed, history.compacted].map(|revision| Revision { main: revision, sub: 0 });
-    let (changes, is_all) = changes(state, first, end, Work { rows, ..Work::UNLIMITED });
+    let OldChanges { changes, is_all, .. } = changes(state, first, end, Work { rows, ..Work::UNLIMITED });
+    probe!("compaction: it takes several steps before machine version 4", !is_all);
     for old in &changes {
         old.remove(state, history);
     }
@@ -128,8 +145,8 @@ pub(crate) fn exempt_compacted(state: &(impl StateRef + ?Sized), history: &mut H
     });
 }
 
-/// The changes in `from..end` up to the limit, and whether they stayed below it.
-fn changes(state: &dyn StateMut, from: Revision, end: Revision, limit: Work) -> (Vec<OldChange>, bool) {
+/// The changes in `from..end` up to the limit.
+fn changes(state: &dyn StateMut, from: Revision, end: Revision, limit: Work) -> OldChanges {
     let mut changes = Vec::new();
     let mut used = Work::default();
     let mut is_below = true;
@@ -145,7 +162,15 @@ fn changes(state: &dyn StateMut, from: Revision, end: Revision, limit: Work) -> 
             is_below
         });
     }
-    (changes, is_below)
+    OldChanges { changes, used, is_all: is_below }
+}
+
+/// The changes of one step.
+struct OldChanges {
+    changes: Vec<OldChange>,
+    used: Work,
+    /// Whether they stayed below the limit, so that none is left.
+    is_all: bool,
 }
 
 /// The parts of a change that are needed to remove it.

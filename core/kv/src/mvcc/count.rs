@@ -6,7 +6,7 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
-use quorate_core::StateRef;
+use quorate_core::{StateRef, probe};
 
 use super::cursor::KeyCursor;
 use super::history::{HistoryEntry, Previous, change_row, record_as_of};
@@ -26,6 +26,7 @@ pub(crate) fn count_for(
     let Some(earlier) = earlier.filter(|earlier| earlier.applies_to(request)) else {
         return count(state, &request.key_range(), at);
     };
+    probe!("count: a page continues the count of an earlier page");
     let skipped = KeyRange::Between(earlier.from.clone(), request.key.clone());
     earlier.count.saturating_sub(count(state, &skipped, at))
 }
@@ -56,6 +57,8 @@ fn corrected(state: &(impl StateRef + ?Sized), range: &KeyRange, at: u64, now: u
         changes += 1;
         changes <= now
     });
+    probe!("count: later creations and deletions are undone", changes <= now && created > 0 && deleted > 0);
+    probe!("count: undoing is abandoned for a scan", changes > now);
     (changes <= now).then(|| now + deleted - created)
 }
 

@@ -10,6 +10,7 @@ use super::record::{Record, Tombstone};
 use super::visible::Visible;
 use crate::KeyRange;
 use crate::rows::{RECORD, after_prefix, row};
+use crate::tuning::READS;
 
 /// Merges the records and the tombstones of a range.
 pub(crate) struct KeyCursor {
@@ -29,7 +30,7 @@ impl KeyCursor {
             from: row(kind, from),
             end: end.map_or_else(|| vec![kind + 1], |end| row(kind, end)),
             is_read,
-            batch: expected.clamp(1, RowReader::BATCH_MAX),
+            batch: expected.clamp(1, READS.batch_rows_max.get()),
         };
         Self { records: rows(RECORD, false), deleted: rows(TOMBSTONE, at.is_none()) }
     }
@@ -76,17 +77,15 @@ struct RowReader {
 }
 
 impl RowReader {
-    const BATCH_MAX: usize = 1_024;
-    const BATCH_BYTES_MAX: usize = 256 << 10;
-
     fn peek(&mut self, state: &(impl StateRef + ?Sized)) -> Option<&[u8]> {
         if self.ahead.is_empty() && !self.is_read {
+            let bytes_max = READS.batch_bytes_max.get();
             let mut bytes = 0;
             self.is_read = true;
             let mut add = |row: &Bytes, value: Value| {
                 bytes += row.len() + value.len();
                 self.ahead.push_back((row.clone(), value));
-                self.is_read = self.ahead.len() < self.batch && bytes < Self::BATCH_BYTES_MAX;
+                self.is_read = self.ahead.len() < self.batch && bytes < bytes_max;
                 self.is_read
             };
             let visible = Visible::at(state, self.at);
@@ -96,8 +95,10 @@ impl RowReader {
             } else {
                 visible.each_row(rows, &mut add)
             }
+            READS.batch_rows_max.record(self.ahead.len() >= READS.batch_rows_max.get());
+            READS.batch_bytes_max.record(bytes >= bytes_max);
             self.from = [&self.ahead.back()?.0[..], &[0]].concat();
-            self.batch = (2 * self.batch).min(Self::BATCH_MAX);
+            self.batch = (2 * self.batch).min(READS.batch_rows_max.get());
         }
         self.ahead.front().map(|(row, _)| &row[1..])
     }

@@ -14,7 +14,7 @@
 use std::ops::Bound::Included;
 
 use bytes::{BufMut, Bytes};
-use quorate_core::{StateMut, StateRef, Value};
+use quorate_core::{StateMut, StateRef, Value, probe};
 
 use super::record::{Record, Revision, Tombstone};
 use super::visible::Visible;
@@ -171,7 +171,9 @@ pub(crate) fn last_change(state: &(impl StateRef + ?Sized), revision: u64, now: 
             Previous::Deleted(tombstone) if tombstone.at.main > revision => (tombstone.at, tombstone.links),
             _ => return known,
         };
-        known = replaced_at(state, links.back_to(revision).unwrap_or(at));
+        let link = links.back_to(revision);
+        probe!("history: a read follows a skip link", link.is_some());
+        known = replaced_at(state, link.unwrap_or(at));
     }
 }
 

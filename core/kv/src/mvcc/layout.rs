@@ -6,9 +6,7 @@ use quorate_core::Layout;
 use super::history::{CHANGE, HistoryEntry, Previous};
 use super::record::Record;
 use crate::rows::{ATTACHED, RECORD};
-
-/// Rows without a client's value, such as users and roles, are read often. They stay in the index up to this length.
-const OTHER_BYTES_MAX: usize = 8 << 10;
+use crate::tuning::READS;
 
 pub(crate) fn layout() -> Layout {
     Layout::default().with_heads(head_len).counting(&[&[ATTACHED], &[RECORD]])
@@ -25,7 +23,7 @@ fn head_len(key: &[u8], row: &Bytes) -> usize {
     };
     match record {
         Some(record) => row.len() - record.value.len(),
-        None if row.len() <= OTHER_BYTES_MAX => row.len(),
-        None => 0,
+        None if READS.indexed_row_bytes_max.is_exceeded_by(row.len()) => 0,
+        None => row.len(),
     }
 }

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use bytes::Bytes;
-use quorate_core::{StateRef, Value};
+use quorate_core::{StateRef, Value, probe};
 
 use super::count::{RemainingCount, count_for};
 use super::cursor::KeyCursor;
@@ -13,12 +13,11 @@ use super::state::compacted;
 use super::visible::Visible;
 use crate::api::{KeyValue, RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget};
 use crate::rows::{self, RECORD};
+use crate::tuning::READS;
 use crate::{KeyRange, KvError, KvResult};
 
 /// The memory of a response item besides its key and value.
 const KV_BYTES: usize = 160;
-/// How many keys are read before the first memory reservation.
-const KEYS_AT_FIRST: usize = 64;
 
 /// Called before a read takes more memory, with the total bytes that it would hold. Returning `false` aborts the read.
 pub type Reserve<'a> = &'a mut dyn FnMut(usize) -> bool;
@@ -155,7 +154,7 @@ pub(crate) fn each_at(
     each: &mut dyn FnMut(Bytes, Record) -> bool,
 ) {
     let Some(at) = at else { return Visible::now(state).each_key(range, each) };
-    let mut keys = KeyCursor::of(range, at, limit.saturating_add(1).min(KEYS_AT_FIRST));
+    let mut keys = KeyCursor::of(range, at, READS.first_batch_keys.limit(limit.saturating_add(1)));
     while let Some((key, now)) = keys.next(state) {
         if record_as_of(state, at, now).is_some_and(|record| !each(key, record)) {
             return;
@@ -234,6 +233,7 @@ impl<'a> RangeResult<'a> {
             return;
         }
         if self.records.len() >= self.limit.saturating_mul(2) {
+            probe!("range: a sorted read drops keys while it scans");
             self.keep_first();
         }
         if matches!(self.sort, Some((SortTarget::Value, _))) {

@@ -18,7 +18,7 @@ use std::ops::Bound::{Excluded, Included};
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
-use quorate_core::{StateMut, StateRef};
+use quorate_core::{StateMut, StateRef, probe};
 
 use super::record::Revision;
 use crate::KeyRange;
@@ -153,7 +153,10 @@ impl Fragment {
     pub(crate) fn split(self, state: &mut dyn StateMut, row: &[u8], exists: bool) -> Revision {
         let Self { tombstone, sub, rows } = self;
         let before = if rows.start[..] < *row { state.count(Included(&rows.start), Excluded(row)) as u32 } else { 0 };
+        probe!("sweep: a put replaces a deleted key that is not swept yet", exists);
+        probe!("sweep: a put of a new key splits a fragment", !exists);
         if before > 0 {
+            probe!("sweep: a split leaves deleted keys before the put");
             Self { tombstone, sub, rows: rows.start..Bytes::copy_from_slice(row) }.write(state);
         }
         let after = [row, &[0]].concat().into()..rows.end;

@@ -10,9 +10,10 @@
 //! history, has no flags, so its record is the same as under machine version 0.
 
 use bytes::{BufMut, Bytes};
-use quorate_core::Value;
+use quorate_core::{Value, probe};
 
 use crate::api::KeyValue;
+use crate::tuning::APPLY;
 
 /// A lease follows: i64.
 const LEASE: u8 = 1;
@@ -49,8 +50,8 @@ impl Revision {
     }
 }
 
-/// Links to the latest earlier changes of a key whose numbers are multiples of 16, 256 and 4,096. As in a skip list,
-/// they find an old value in few steps.
+/// Links to the latest earlier changes of a key whose numbers are multiples of 16, 256 and 4,096: the powers of
+/// `APPLY.skip_link_changes`. As in a skip list, they find an old value in few steps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SkipLinks {
     /// How many changes the key has had, deletions included.
@@ -69,8 +70,11 @@ impl SkipLinks {
 
     /// The links of the change that follows the one at `at`.
     pub(crate) fn next(mut self, at: Revision) -> Self {
-        for (level, back) in self.back.iter_mut().enumerate() {
-            if self.changes.is_multiple_of(16 << (4 * level)) {
+        let distance = APPLY.skip_link_changes.get();
+        APPLY.skip_link_changes.record(self.changes >= distance);
+        for (level, back) in (1..).zip(&mut self.back) {
+            if self.changes.is_multiple_of(distance.pow(level)) {
+                probe!("history: a change gets a skip link of the highest level", level == 3);
                 *back = Some(at);
             }
         }

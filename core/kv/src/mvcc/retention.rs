@@ -8,18 +8,19 @@
 //! ```
 //!
 //! Writes create marks. When a mark exceeds the age limit, or more than the size limit was written since, the history
-//! is compacted to it. Each limit spans about [`PARTS`] marks, which sets the granularity of compaction.
+//! is compacted to it. Each limit spans about `APPLY.retention_marks` marks.
 
 use std::ops::Bound;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use quorate_core::{Context, StateMut, StateRef};
+use quorate_core::{Context, StateMut, StateRef, probe};
 
 use super::compaction::{self, Trigger};
 use super::state::{HistoryState, RetentionDue};
 use crate::V4_WORK_BUDGET;
 use crate::rows::{RevisionCounter, nanos};
+use crate::tuning::APPLY;
 
 const RETENTION: &[u8] = b"mretention";
 const VOLUME: &[u8] = b"mvolume";
@@ -31,8 +32,6 @@ const PART_OF_VOLUME: u64 = 8;
 const PART_OF_QUOTA: u64 = 4;
 const BYTES_MIN: u64 = 64 << 20;
 const MARK: u8 = b's';
-/// The number of marks per limit.
-const PARTS: u32 = 32;
 
 /// How much history the store keeps. It compacts the rest automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,6 +121,7 @@ pub(crate) fn limit_history(
     let mut history = HistoryState::read(state)?;
     // A mark would miss the rest of the sweep, and compaction would soon pass a delete that no watcher has received.
     if current.is_sweeping {
+        probe!("retention: a due check waits for a sweep", history.due.is_now(context.time, current.written));
         return Some(history);
     }
     let before = history;
@@ -141,11 +141,12 @@ pub(crate) fn limit_history(
 fn mark(state: &mut dyn StateMut, context: &Context, current: RevisionCounter, history: &mut HistoryState) {
     let now = context.time;
     let limits = Retention::read(state);
-    if now >= history.due.mark || current.written >= history.due.written {
+    if APPLY.retention_marks.record(now >= history.due.mark || current.written >= history.due.written) {
+        let marks = APPLY.retention_marks.get();
         let time = if context.version < V4_WORK_BUDGET { now } else { unused_time(state, now) };
         put_mark(state, time, current);
-        history.due.mark = now.saturating_add(limits.time() / PARTS).min(NEVER);
-        history.due.written = current.written.saturating_add((limits.bytes() / u64::from(PARTS)).max(1));
+        history.due.mark = now.saturating_add(limits.time() / marks).min(NEVER);
+        history.due.written = current.written.saturating_add((limits.bytes() / u64::from(marks)).max(1));
     }
     history.due.expires = NEVER;
     while let Some((time, then)) = first_mark(state) {
@@ -172,6 +173,7 @@ fn mark_row(time: Duration) -> [u8; 9] {
 fn unused_time(state: &dyn StateMut, now: Duration) -> Duration {
     let mut time = now;
     state.range_back(Bound::Included(&mark_row(now)), Bound::Excluded(&[MARK + 1]), &mut |row, _| {
+        probe!("retention: two marks have the same cluster time");
         time = time_of(row).map_or(now, |last| last + Duration::from_nanos(1));
         false
     });

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use quorate_core::{StateMut, StateRef};
+use quorate_core::{StateMut, StateRef, probe};
 
 use crate::members::MemberRegistry;
 use crate::quota::Quota;
@@ -75,6 +75,7 @@ impl HistoryState {
         let stored = state.get(CLUSTER);
         let before = stored.clone().and_then(|mut stored| stored.try_get_u64_le().ok());
         if before.map_or(is_restored, |before| before != id) && stored.as_deref() != Some(NEXT_CLUSTER) {
+            probe!("history: another cluster claims the store");
             let current = RevisionCounter::read(state).unwrap_or_default();
             let revision = current.revision + SKIPPED_BY_NEW_CLUSTER;
             RevisionCounter { revision, ..current }.write(state);
@@ -115,6 +116,7 @@ pub fn last_compaction(state: &(impl StateRef + ?Sized)) -> i64 {
 pub(crate) fn compact_early(state: &mut dyn StateMut, revision: i64) -> bool {
     let is_early = revision <= 1 && revision > last_compaction(state);
     if is_early {
+        probe!("history: a compaction at revision 0 or 1 is recorded");
         state.put(Bytes::from_static(EARLY), vec![u8::from(revision == 1)].into());
     }
     is_early

@@ -3,7 +3,7 @@
 use std::ops::Bound::{Excluded, Included};
 
 use bytes::Bytes;
-use quorate_core::{StateMut, Work};
+use quorate_core::{StateMut, Work, probe};
 
 use super::history::{stored_record, write_delete};
 use super::range_tombstone::{Fragment, RangeTombstone};
@@ -12,14 +12,12 @@ use super::state::HistoryState;
 use crate::V4_WORK_BUDGET;
 use crate::quota::Quota;
 use crate::rows::{RECORD, RevisionCounter, attached_row, key_of, lease_of, row};
-
-const STEP_KEYS_MAX: u64 = 1_000;
-const WRITE_STEP: Work = Work { rows: 4, bytes: 256 << 10 };
+use crate::tuning::APPLY;
 
 /// How many keys and bytes a command deletes directly, and a step sweeps. It shrinks with a small work budget.
 pub(crate) fn step_size(version: u32, quota: Quota) -> Work {
     let Work { rows, bytes } = quota.work_max();
-    let bounded = Work { rows: (rows / 32).clamp(2, STEP_KEYS_MAX), bytes: (bytes / 8).max(1) };
+    let bounded = Work { rows: APPLY.sweep_keys_max.limit(rows / 32).max(2), bytes: (bytes / 8).max(1) };
     if version < V4_WORK_BUDGET { Work::UNLIMITED } else { bounded }
 }
 
@@ -39,13 +37,15 @@ impl Allowance {
 /// Makes a short step, so that single puts cannot outrun the sweep. Returns the counter afterwards.
 pub(crate) fn before_write(state: &mut dyn StateMut, version: u32, current: RevisionCounter) -> RevisionCounter {
     let quota = HistoryState::read(state).map(|history| history.quota).unwrap_or_default();
-    let rows = (step_size(version, quota).rows / 8).min(WRITE_STEP.rows);
-    step(state, Work { rows, ..WRITE_STEP });
+    let rows = APPLY.sweep_write_rows.limit(step_size(version, quota).rows / 8);
+    let left = step(state, Work { rows, bytes: APPLY.sweep_write_bytes.get() });
+    APPLY.sweep_write_bytes.record(left.bytes == 0);
     RevisionCounter::read(state).unwrap_or(current)
 }
 
 /// Makes one step. Tombstones are swept oldest first, so every row that the oldest still covers was deleted by it.
-pub(crate) fn step(state: &mut dyn StateMut, size: Work) {
+/// Returns what is left of `size`.
+pub(crate) fn step(state: &mut dyn StateMut, size: Work) -> Work {
     let mut counter = RevisionCounter::read(state).unwrap_or_default();
     let mut allowance = Allowance(size);
     let mut oldest = RangeTombstone::oldest(state);
@@ -56,19 +56,24 @@ pub(crate) fn step(state: &mut dyn StateMut, size: Work) {
             Some(fragment) if fragment.tombstone == tombstone.at => {
                 sweep_fragment(state, &mut counter, tombstone, fragment, &mut allowance);
             }
-            Some(later) => tombstone.rows.start = later.rows.end,
+            Some(later) => {
+                probe!("sweep: a step skips the fragment of a later tombstone");
+                tombstone.rows.start = later.rows.end;
+            }
             None => tombstone.rows.start = tombstone.rows.end.clone(),
         }
         allowance.charge(0);
         if tombstone.rows.is_empty() {
             tombstone.remove(state);
             oldest = RangeTombstone::oldest(state);
+            probe!("sweep: a tombstone is finished and another one remains", oldest.is_some());
         }
     }
     if let Some(tombstone) = &oldest {
         tombstone.write(state);
     }
     RevisionCounter { is_sweeping: oldest.is_some(), ..counter }.write(state);
+    allowance.0
 }
 
 fn sweep_fragment(

@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use quorate_core::StateRef;
+use quorate_core::{StateRef, probe};
 
 use super::history::{self, Previous};
 use super::range::check_read_revision;
@@ -75,6 +75,7 @@ pub fn versions(
     if let Previous::Record(record) = &known
         && let Some(revision) = Visible::at(state, Some(up_to)).deleted_at(key, record)
     {
+        probe!("sweep: the versions of a key include a delete that is not swept yet");
         let tombstone = Tombstone { at: Revision { main: revision, sub: 0 }, links: SkipLinks::FIRST };
         unswept = Some(std::mem::replace(&mut known, Previous::Deleted(tombstone)));
     }

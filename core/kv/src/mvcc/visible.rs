@@ -4,7 +4,7 @@ use std::ops::Bound::{Excluded, Included};
 use std::ops::Range;
 
 use bytes::Bytes;
-use quorate_core::{MeteredState, StateRef, Value};
+use quorate_core::{MeteredState, StateRef, Value, probe};
 
 use super::range_tombstone::Fragment;
 use super::record::Record;
@@ -74,6 +74,7 @@ impl<S: StateRef + ?Sized, F: StateRef + ?Sized> Visible<'_, S, F> {
         if !has_ended_leases {
             return self.each_row(rows, each);
         }
+        probe!("sweep: a scan checks its keys against the tombstones of leases");
         self.each_row(rows, &mut |row, value| {
             let lease = Record::decode(value.clone()).map(|record| record.lease).filter(|lease| *lease != 0);
             lease.is_some_and(|lease| self.covering(&attached_row(lease, &row[1..])).is_some()) || each(row, value)
@@ -154,7 +155,10 @@ impl<S: StateRef + ?Sized, F: StateRef + ?Sized> Visible<'_, S, F> {
             let fragment = self.up_to.and_then(|_| Fragment::first_in(self.fragments, from..rows.end));
             let end = match &fragment {
                 Some(fragment) if self.is_in_effect(fragment) => &fragment.rows.start,
-                Some(later) => rows.end.min(&later.rows.end),
+                Some(later) => {
+                    probe!("sweep: a read at an earlier revision sees through a tombstone");
+                    rows.end.min(&later.rows.end)
+                }
                 None => rows.end,
             };
             if (from < end && !each(from..end)) || fragment.is_none() {

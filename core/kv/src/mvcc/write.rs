@@ -4,7 +4,7 @@ use std::ops::Bound::{Excluded, Included};
 use std::ops::Range;
 
 use bytes::Bytes;
-use quorate_core::{StateMut, Work};
+use quorate_core::{StateMut, Work, probe};
 
 use super::history::{self, HistoryEntry, Previous, TOMBSTONE};
 use super::range_tombstone::{Fragment, RangeTombstone};
@@ -145,6 +145,9 @@ impl<'a> WriteTxn<'a> {
             reserved += count;
             true
         });
+        probe!("sweep: a range delete leaves a tombstone", lease_of(&rows.start).is_none());
+        probe!("sweep: the end of a lease leaves a tombstone", lease_of(&rows.start).is_some());
+        probe!("sweep: a new tombstone surrounds an earlier one", fragments.len() > 1);
         for fragment in &fragments {
             fragment.write(self.state);
         }

@@ -7,7 +7,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_core::{MeteredState, StateMut, StateRef, Work};
+use quorate_core::{MeteredState, StateMut, StateRef, Work, probe};
 
 use crate::mvcc::compaction::exempt_compacted;
 use crate::mvcc::history::{HistoryEntry, Previous, change_row, revision_of};
@@ -17,10 +17,8 @@ use crate::mvcc::state::{HistoryState, compacted};
 use crate::mvcc::visible::Visible;
 use crate::quota::{Settings, weight};
 use crate::rows::{self, RECORD, RevisionCounter};
+use crate::tuning::APPLY;
 use crate::{KeyRange, KvError, KvResult, V4_WORK_BUDGET};
-
-/// The most that `apply` scans to count a store's initial usage.
-const COUNTED_AT_ONCE: Work = Work { rows: 10_000, bytes: 16 << 20 };
 
 /// A store's limits and usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,9 +87,12 @@ pub fn uncounted_bytes(state: &(impl StateRef + ?Sized)) -> Option<u64> {
 /// Stores new settings. The first settings start the usage count; the existing data is counted here if it is small.
 pub(crate) fn set_limits(state: &mut dyn StateMut, version: u32, mut history: HistoryState, settings: Settings) {
     if history.quota.settings.replace(settings).is_none() {
-        let metered =
-            MeteredState::new(&*state, if version < V4_WORK_BUDGET { Work::UNLIMITED } else { COUNTED_AT_ONCE });
+        let bounded = Work { rows: APPLY.usage_scan_rows.get(), bytes: APPLY.usage_scan_bytes.get() };
+        let limit = if version < V4_WORK_BUDGET { Work::UNLIMITED } else { bounded };
+        let metered = MeteredState::new(&*state, limit);
         let added = weight_of_all(&metered);
+        APPLY.usage_scan_rows.record(metered.used().rows > limit.rows);
+        APPLY.usage_scan_bytes.record(metered.used().bytes > limit.bytes);
         history.quota.is_counting = metered.is_exhausted();
         let added = Some(if history.quota.is_counting { 0 } else { added });
         RevisionCounter { added, ..RevisionCounter::read(state).unwrap_or_default() }.write(state);
@@ -106,7 +107,9 @@ pub(crate) fn set_limits(state: &mut dyn StateMut, version: u32, mut history: Hi
 
 /// Adds the [uncounted bytes](uncounted_bytes), unless another node already has.
 pub(crate) fn add_uncounted(state: &mut dyn StateMut, current: RevisionCounter, mut history: HistoryState, bytes: u64) {
+    probe!("quota: another node has already counted the initial usage", !history.quota.is_counting);
     if std::mem::take(&mut history.quota.is_counting) {
+        probe!("quota: the store has changed while its initial usage was counted", current.added > Some(0));
         RevisionCounter { added: current.added.map(|added| added.saturating_add(bytes)), ..current }.write(state);
         history.write(state);
     }

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use quorate_core::{MeteredState, StateRef, Work};
+use quorate_core::{MeteredState, StateRef, Work, probe};
 
 use super::plan::{SCAN, TxnPlan, TxnStep, plan};
 use crate::api::{RangeRequest, Request, TxnRequest};
@@ -15,10 +15,9 @@ use crate::mvcc::range::check_revision;
 use crate::mvcc::state::HistoryState;
 use crate::mvcc::visible::Visible;
 use crate::rows::RevisionCounter;
+use crate::tuning::APPLY;
 use crate::{KeyRange, KvError, KvResult};
 
-/// A transaction with at most this many comparisons and operations, each on a single key, is exempt from the budget.
-const SMALL_PARTS: u64 = 8;
 /// The cost of writing the rows of a put.
 const PUT: Work = Work::rows(5);
 /// The budget multiplier of a read-only transaction, which delays no other.
@@ -53,7 +52,7 @@ impl TxnRequest {
             Some(Request::Txn(_)) => false,
             _ => true,
         };
-        (self.compare.len() + self.success.len() + self.failure.len()) as u64 <= SMALL_PARTS
+        !APPLY.txn_small_parts.is_exceeded_by(self.compare.len() + self.success.len() + self.failure.len())
             && self.compare.iter().all(|compare| compare.range_end.is_empty())
             && self.success.iter().chain(&self.failure).all(|op| reads_one(&op.request))
     }
@@ -91,6 +90,7 @@ pub(crate) fn plan_within<'a>(
     metered.charge(txn.size());
     let plan = plan(state, &metered, current, txn);
     charge(state, &metered, &plan, &mut BTreeSet::new());
+    probe!("txn: the work is exactly at the budget", metered.used().rows == work_max.rows);
     if metered.is_exhausted() { Err(KvError::TooMuchWork) } else { Ok((plan, metered.used())) }
 }
 

@@ -6,7 +6,7 @@ pub(crate) mod budget;
 pub(crate) mod plan;
 
 use prost::Message as _;
-use quorate_core::{MeteredState, StateMut, StateRef, Work};
+use quorate_core::{MeteredState, StateMut, StateRef, Work, probe};
 
 use self::budget::READ_ONLY_TIMES;
 use self::plan::{TxnPlan, TxnStep, plan};
@@ -22,13 +22,13 @@ use crate::mvcc::write::WriteTxn;
 use crate::mvcc::{history, sweep};
 use crate::quota::Quota;
 use crate::rows::{RECORD, RevisionCounter, revision};
+use crate::tuning::APPLY;
 use crate::{KeyRange, KvError, KvOutcome, KvResult, Reserve, V2_QUOTAS, V4_WORK_BUDGET, V6_ETCD_MIGRATION, lease};
 
-/// The most bytes that a writing transaction's ranges may read: building the response blocks every replica.
-const READ_BYTES_MAX: usize = 16 << 20;
-/// The estimate for that limit omits single keys, old and previous values, and the transaction's own puts. A response
-/// that exceeds this limit is dropped. The changes are still applied, so it is not part of the machine version.
-const RESPONSE_BYTES_MAX: usize = 2 * READ_BYTES_MAX;
+/// The estimate of what a writing transaction reads omits single keys, old and previous values, and its own puts. A
+/// response that exceeds this limit is dropped. The changes are still applied, so it is not part of the machine
+/// version.
+const RESPONSE_BYTES_MAX: usize = 2 * APPLY.txn_read_bytes_max.default;
 
 /// The bytes that remain for the keys of a response; `None` once it is exceeded.
 struct ResponseBudget(Option<usize>);
@@ -106,7 +106,7 @@ pub fn read_short_txn_within(
     txn: &TxnRequest,
     reserve: Reserve<'_>,
 ) -> KvResult<TxnResponse> {
-    read(state, txn, Some(READ_BYTES_MAX), reserve)
+    read(state, txn, Some(APPLY.txn_read_bytes_max.get()), reserve)
 }
 
 fn read(
@@ -147,6 +147,7 @@ fn read_ranges(
         if let Some(left) = &mut bytes_left {
             let one = request.key_range().one().and_then(|key| history::current(state, key));
             let bytes = one.map_or_else(|| bytes_for(state, request, *left), |record| record.value.len());
+            probe!("txn: a read-only transaction exceeds the read limit of a write", bytes > *left);
             *left = left.checked_sub(bytes).ok_or(KvError::TooLarge)?;
         }
         let found = range_within(state, request, &mut |bytes| reserve(held + bytes))?;
@@ -171,8 +172,8 @@ fn check(state: &dyn StateMut, version: u32, current: u64, plan: &TxnPlan<'_>, r
                 check_negative(state, range.revision)?;
             }
             check_revision(state, current, range.revision)?;
-            *read += bytes_for(state, range, READ_BYTES_MAX);
-            if *read > READ_BYTES_MAX { Err(KvError::TooLarge) } else { Ok(()) }
+            *read += bytes_for(state, range, APPLY.txn_read_bytes_max.get());
+            if APPLY.txn_read_bytes_max.is_exceeded_by(*read) { Err(KvError::TooLarge) } else { Ok(()) }
         }
         TxnStep::Op(Request::Put(put)) => check_put(state, put, false),
         TxnStep::Op(Request::DeleteRange(_) | Request::Txn(_)) => Ok(()),

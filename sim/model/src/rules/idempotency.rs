@@ -26,8 +26,8 @@ pub(super) const GOALS: &[Goal] = &[WAS_APPLIED, WAS_LOST, REPLAYED_MISS, REUSED
 
 /// The machine version that added idempotency keys.
 const VERSION: u32 = 2;
-/// A response of up to 64 KiB is kept. Its records have a little more than their values.
-const DROPPED_VALUE_BYTES_MIN: usize = 56 << 10;
+/// What a response has at most besides its keys and values.
+const RESPONSE_OVERHEAD_BYTES: usize = 8 << 10;
 
 struct Attempt {
     call: Call,
@@ -52,7 +52,11 @@ pub(super) fn merge_attempts(run: &Run<'_>, coverage: &mut Coverage) -> Result<V
         }
     }
     for attempts in by_key.into_values() {
-        calls.extend(merge(attempts, coverage)?);
+        if may_outlive_record(run, &attempts) {
+            calls.extend(attempts.into_iter().filter(|it| !it.is_retry()).map(|it| it.call));
+        } else {
+            calls.extend(merge(attempts, run.environment.thresholds.idempotency_response_bytes, coverage)?);
+        }
     }
     calls.sort_by_key(|call| call.operation);
     Ok(calls)
@@ -63,11 +67,20 @@ fn is_too_early(run: &Run<'_>, call: &Call) -> bool {
         && run.timeline.steps[*run.timeline.window(call).start()].context.version < VERSION
 }
 
-/// The calls that remain of the attempts under one key.
-fn merge(mut attempts: Vec<Attempt>, coverage: &mut Coverage) -> Result<Vec<Call>, Violation> {
+/// Whether an attempt may have been applied after the record of another one was evicted. Both then take effect.
+fn may_outlive_record(run: &Run<'_>, attempts: &[Attempt]) -> bool {
+    let steps = &run.timeline.steps;
+    let first = attempts.iter().map(|it| *run.timeline.window(&it.call).start()).min().unwrap_or(0);
+    let end = |it: &Attempt| if it.is_unknown() { steps.len() - 1 } else { *run.timeline.window(&it.call).end() };
+    let last = attempts.iter().map(end).max().unwrap_or(0);
+    let span = steps[last].context.time.saturating_sub(steps[first].context.time);
+    attempts.len() > 1 && span >= run.environment.thresholds.idempotency_lifetime
+}
+
+/// The calls that remain of the attempts under one key. A response of up to `kept_bytes` is kept for retries.
+fn merge(mut attempts: Vec<Attempt>, kept_bytes: usize, coverage: &mut Coverage) -> Result<Vec<Call>, Violation> {
     attempts.sort_by_key(|it| it.call.sent_ns);
-    let is_retry = |it: &Attempt| it.call.is_replayed || it.call.outcome == Outcome::Rejected(Rejection::KeyReused);
-    let (retries, mut firsts): (Vec<_>, Vec<_>) = attempts.into_iter().partition(is_retry);
+    let (retries, mut firsts): (Vec<_>, Vec<_>) = attempts.into_iter().partition(Attempt::is_retry);
     for (index, attempt) in firsts.iter().enumerate().filter(|(_, it)| it.is_recorded()) {
         let mut earlier = firsts[..index].iter().filter(|it| it.has_user_of(attempt));
         coverage.add(WAS_LOST, earlier.clone().any(Attempt::is_unknown).into());
@@ -78,7 +91,7 @@ fn merge(mut attempts: Vec<Attempt>, coverage: &mut Coverage) -> Result<Vec<Call
         coverage.add(SHARED, firsts[..index].iter().any(Attempt::is_recorded).into());
     }
     for retry in &retries {
-        check_retry(retry, &mut firsts, coverage)?;
+        check_retry(retry, &mut firsts, kept_bytes, coverage)?;
     }
     let is_superseded = |index: usize, attempt: &Attempt| {
         let is_same =
@@ -98,14 +111,19 @@ fn merge(mut attempts: Vec<Attempt>, coverage: &mut Coverage) -> Result<Vec<Call
 }
 
 /// Finds the attempt whose record a retry has met. If its outcome was unknown, it gets that of the retry.
-fn check_retry(retry: &Attempt, firsts: &mut Vec<Attempt>, coverage: &mut Coverage) -> Result<(), Violation> {
+fn check_retry(
+    retry: &Attempt,
+    firsts: &mut Vec<Attempt>,
+    kept_bytes: usize,
+    coverage: &mut Coverage,
+) -> Result<(), Violation> {
     let call = &retry.call;
     let is_replayed = retry.call.is_replayed;
     let is_miss = matches!(call.response(), Some(Response::Kv(KvResponse::ConditionFailed { .. })));
     coverage.add(REPLAYED_MISS, is_miss.into());
     coverage.add(REUSED, (!is_replayed).into());
     let fits = |it: &Attempt| (it.call.request == call.request) == is_replayed;
-    let explains = |it: &Attempt| fits(it) && (!is_replayed || repeats(&it.call, &call.outcome));
+    let explains = |it: &Attempt| fits(it) && (!is_replayed || repeats(&it.call, &call.outcome, kept_bytes));
     if let Some(first) = firsts.iter().find(|it| it.is_recorded() && it.has_user_of(retry) && !explains(it)) {
         return Err(retry.contradicts(if fits(first) { SAME_RESPONSE } else { ONE_REQUEST }, first));
     }
@@ -134,7 +152,7 @@ fn check_retry(retry: &Attempt, firsts: &mut Vec<Attempt>, coverage: &mut Covera
 }
 
 /// Whether a retry may get this outcome after the first attempt.
-fn repeats(first: &Call, outcome: &Outcome) -> bool {
+fn repeats(first: &Call, outcome: &Outcome, kept_bytes: usize) -> bool {
     match (&first.request, first.response(), outcome) {
         (
             Request::Kv(KvRequest::Txn(_)),
@@ -142,7 +160,7 @@ fn repeats(first: &Call, outcome: &Outcome) -> bool {
             Outcome::Rejected(dropped @ Rejection::ResponseDropped { .. }),
         ) => {
             *dropped == Rejection::ResponseDropped { revision: *revision, succeeded: *succeeded }
-                && value_bytes(response) >= DROPPED_VALUE_BYTES_MIN
+                && value_bytes(response) + RESPONSE_OVERHEAD_BYTES >= kept_bytes
         }
         _ => first.outcome == *outcome,
     }
@@ -157,6 +175,11 @@ fn value_bytes(response: &KvResponse) -> usize {
 }
 
 impl Attempt {
+    /// Whether it has met the record of another attempt.
+    fn is_retry(&self) -> bool {
+        self.call.is_replayed || self.call.outcome == Outcome::Rejected(Rejection::KeyReused)
+    }
+
     fn is_unknown(&self) -> bool {
         matches!(self.call.outcome, Outcome::Unknown | Outcome::Closed)
     }
@@ -197,12 +220,24 @@ mod tests {
         let unknown = |users: &[_]| attempt(users, Call { outcome: Outcome::Unknown, ..call.clone() });
         let may_be_applied = |mut attempts: Vec<_>| {
             attempts.push(attempt(&[Some("ann")], Call { is_replayed: true, ..call.clone() }));
-            let calls = merge(attempts, &mut Coverage::default()).expect("they are consistent");
+            let calls = merge(attempts, 64 << 10, &mut Coverage::default()).expect("they are consistent");
             calls.iter().filter(|call| call.outcome != Outcome::NotApplied).count()
         };
         assert_eq!(may_be_applied(vec![unknown(&[None, Some("ann")]), unknown(&[Some("ann")])]), 2);
         assert_eq!(may_be_applied(vec![unknown(&[None, Some("ann")])]), 1);
         assert_eq!(may_be_applied(vec![unknown(&[Some("ann")]), unknown(&[Some("ann")])]), 1);
+    }
+
+    #[test]
+    fn a_write_may_take_effect_again_only_after_the_lifetime_of_its_record() {
+        for (wait_s, violated) in [(1, Some(IDEMPOTENT)), (2, None)] {
+            let mut run = TestRun::new();
+            run.environment.thresholds.idempotency_lifetime = std::time::Duration::from_secs(2);
+            run.call(put("a", "1")).idempotency_key = Some("k".into());
+            run.wait(std::time::Duration::from_secs(wait_s));
+            run.call(put("a", "1")).idempotency_key = Some("k".into());
+            assert_eq!(run.violated(), violated);
+        }
     }
 
     #[test]

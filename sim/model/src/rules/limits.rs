@@ -92,6 +92,9 @@ pub(super) fn may_reject(run: &Run<'_>, call: &Call) -> bool {
     // The shares of the memory limit, from the manual.
     let unit_bytes = (node.memory_bytes - (node.memory_bytes / 8 * 3).min(384 << 20)) / 80;
     match rejection {
+        Rejection::TooLarge if matches!(request, KvRequest::Txn(_)) => {
+            exceeds_size(request, &node, true) || in_some_state(&|state| state.may_read_too_much(&txn))
+        }
         Rejection::TooLarge => exceeds_size(request, &node, true),
         // A node may try to start the history before it validates a request.
         Rejection::UnsupportedVersion if matches!(request, KvRequest::Txn(_)) || request.validate().is_err() => {
@@ -120,6 +123,7 @@ pub(super) fn may_reject_entry(state: &State, entry: &Entry, coverage: &mut Cove
             coverage.count(REJECTED_BY_APPLY);
             return may_exceed_budget(state, txn);
         }
+        (Request::Kv(KvRequest::Txn(txn)), Some(Rejection::TooLarge)) => return state.may_read_too_much(txn),
         (Request::Kv(KvRequest::Txn(txn)), None) => {
             coverage.add(AT_BUDGET, (state.work(txn).least.rows == limits.txn_rows_max).into());
         }

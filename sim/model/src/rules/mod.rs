@@ -61,7 +61,7 @@ pub fn check(
     environment: &Environment,
     coverage: &mut Coverage,
 ) -> Result<Vec<(usize, u64)>, Violation> {
-    let timeline = &replay::replay(log, coverage)?;
+    let timeline = &replay::replay(log, environment, coverage)?;
     let run = Run { timeline, calls, sent: calls, environment };
     errors::check(&run)?;
     auth::check(&run, coverage)?;

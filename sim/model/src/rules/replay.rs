@@ -5,15 +5,16 @@ use quorate_check::log_order::FOLLOWS;
 
 use super::retention::Compactions;
 use super::storage::{self, Storage};
-use super::{leases, limits};
+use super::{Environment, leases, limits};
 use crate::coverage::Coverage;
 use crate::log::{Entry, ModelCommand};
 use crate::state::auth::Caller;
 use crate::state::{Context, State};
 use crate::timeline::{Step, Timeline};
 
-pub(super) fn replay(log: &[Entry], coverage: &mut Coverage) -> Result<Timeline, Violation> {
-    let mut timeline = Timeline { steps: vec![Step::default()] };
+pub(super) fn replay(log: &[Entry], environment: &Environment, coverage: &mut Coverage) -> Result<Timeline, Violation> {
+    let state = State { thresholds: environment.thresholds, ..State::default() };
+    let mut timeline = Timeline { steps: vec![Step { state, ..Step::default() }] };
     let mut compactions = Compactions::default();
     let mut storage = Storage::default();
     for entry in log {

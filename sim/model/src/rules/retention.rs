@@ -25,7 +25,6 @@ const CUT_FOR_AGE: Goal = ("automatic compactions by age", 500);
 const CUT_FOR_SIZE: Goal = ("automatic compactions by size", 250);
 pub(super) const GOALS: &[Goal] = &[CUT_FOR_AGE, CUT_FOR_SIZE];
 
-const MARKS: u32 = 32;
 /// What a change takes in the history besides its key and the value that it replaced: at least, and at most.
 const CHANGE_BYTES_MIN: u64 = 18;
 const CHANGE_BYTES_MAX: u64 = 100;
@@ -80,7 +79,8 @@ impl Compactions {
 
     fn check_age(&mut self, timeline: &Timeline, entry: &Entry) -> Result<(), String> {
         let Some(period) = period(timeline.last().settings.retention) else { return Ok(()) };
-        self.marks.push_back((entry.time, revision_at(timeline, entry.time, period / MARKS)));
+        let interval = period / timeline.last().thresholds.retention_marks;
+        self.marks.push_back((entry.time, revision_at(timeline, entry.time, interval)));
         while let Some((time, revision)) =
             self.marks.pop_front_if(|(time, _)| entry.time.saturating_sub(*time) >= period)
         {
@@ -106,7 +106,7 @@ impl Compactions {
         let since = std::mem::replace(&mut self.last_chance, revision);
         self.burst_bytes = self.burst_bytes.max(history_bytes(state, since, CHANGE_BYTES_MIN));
         let bytes = history_bytes(state, state.mvcc.compacted.max(self.size_limit.1), CHANGE_BYTES_MIN);
-        if bytes <= limit + 2 * (limit / u64::from(MARKS) + 1) + self.burst_bytes {
+        if bytes <= limit + 2 * (limit / u64::from(state.thresholds.retention_marks) + 1) + self.burst_bytes {
             Ok(())
         } else {
             Err(format!("it has at least {bytes} B, and at most {} B were added at once", self.burst_bytes))

@@ -30,8 +30,6 @@ pub(super) const GOALS: &[Goal] =
 const LARGE_EVENTS: usize = 250;
 /// A write of this many keys is a batch.
 const BATCH_KEYS: usize = 32;
-/// A store that has written less than this counts its size at once when it gets its first limits.
-const COUNTED_AT_ONCE_BYTES: u64 = 256 << 10;
 
 #[derive(Default)]
 pub(super) struct Storage {
@@ -93,7 +91,11 @@ impl Storage {
         }
         let (least, most) = match state.settings.limits {
             None => (None, None),
-            Some(_) if observed.used_bytes.is_none() && state.bytes_from(0) > COUNTED_AT_ONCE_BYTES => (None, None),
+            Some(_)
+                if observed.used_bytes.is_none() && state.bytes_from(0) > state.thresholds.counted_at_once_bytes =>
+            {
+                (None, None)
+            }
             Some(_) if observed.is_compacting => {
                 (Some(state.bytes_from(compacted)), Some(state.bytes_from(self.removed - 1)))
             }

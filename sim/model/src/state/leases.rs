@@ -69,6 +69,12 @@ impl State {
         self.mvcc.keys().values().filter(move |kv| id != 0 && kv.lease == id).map(|kv| &kv.key)
     }
 
+    /// How many ticks it takes at most to expire all leases.
+    pub(crate) fn expiry_ticks(&self) -> u32 {
+        let keys = self.mvcc.keys().values().filter(|kv| kv.lease != 0).count();
+        1 + ((self.leases.iter().count() + keys) / self.thresholds.expiry_due_max) as u32
+    }
+
     pub(super) fn execute_lease(
         &mut self,
         context: &Context,

@@ -7,6 +7,7 @@ pub mod leases;
 pub mod locks;
 pub mod mvcc;
 pub mod settings;
+pub mod thresholds;
 pub(crate) mod work;
 
 use std::time::Duration;
@@ -24,6 +25,7 @@ pub struct State {
     pub auth: auth::Auth,
     pub settings: settings::Settings,
     pub cluster: cluster::Cluster,
+    pub thresholds: thresholds::Thresholds,
 }
 
 /// What a request's result depends on, besides the state.

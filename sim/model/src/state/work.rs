@@ -9,8 +9,6 @@ use crate::api::kv::{KeyValue, Txn, TxnOp};
 use crate::api::settings::Limits;
 use crate::api::{ByteString, KeyRange};
 
-/// A transaction with this many comparisons and operations on the current values of single keys costs nothing.
-const SMALL_PARTS: usize = 8;
 const SCAN_ROWS: u64 = 32;
 const PUT_ROWS: u64 = 5;
 /// What a row takes at most besides its key and value, in the store or in a response.
@@ -52,7 +50,7 @@ impl WorkBounds {
 impl State {
     pub(crate) fn work(&self, txn: &Txn) -> WorkBounds {
         let mut work = WorkBounds::default();
-        if !is_small(txn) {
+        if !is_small(txn, self.thresholds.txn_small_parts) {
             work.add_rows(parts(txn, 1));
             self.add_branch(&mut work, txn, &mut Vec::new());
         }
@@ -127,15 +125,23 @@ impl State {
         });
         kvs.map(|(_, kv)| bytes(kv)).sum()
     }
+
+    /// Whether a transaction may read too many bytes. The store estimates them from the current keys of its ranges.
+    pub(crate) fn may_read_too_much(&self, txn: &Txn) -> bool {
+        let ops = txn.ops().flat_map(TxnOp::flattened);
+        let ranges = ops.filter_map(|op| if let TxnOp::Range(read) = op { Some(&read.range) } else { None });
+        let kvs = ranges.flat_map(|range| self.mvcc.range(range));
+        kvs.map(|kv| payload_bytes(kv) + ROW_OVERHEAD_BYTES).sum::<u64>() > self.thresholds.txn_read_bytes_max
+    }
 }
 
-fn is_small(txn: &Txn) -> bool {
+fn is_small(txn: &Txn, parts_max: usize) -> bool {
     let is_simple = |op: &TxnOp| match op {
         TxnOp::Range(read) => read.range.is_single_key() && read.revision <= 0,
         TxnOp::Put(_) | TxnOp::Delete(_) => true,
         TxnOp::Txn(_) => false,
     };
-    txn.compare.len() + txn.ops().count() <= SMALL_PARTS
+    txn.compare.len() + txn.ops().count() <= parts_max
         && txn.compare.iter().all(|compare| compare.range.is_single_key())
         && txn.ops().all(is_simple)
 }

@@ -9,14 +9,9 @@ use super::{
     BRANCH_PAGE, BUCKET_BYTES, BUCKET_ELEMENT, ELEMENT_BYTES, LEAF_PAGE, MAGIC, META_PAGE, PAGE_HEADER_BYTES, VERSION,
     checksum,
 };
+use crate::tuning::ETCD_FILES;
 
 const PAGE_BYTES: usize = 4096;
-/// A leaf grows beyond one page until its padding is at most this part of it.
-const PADDING_PART: usize = 8;
-/// A leaf of this size is closed whatever its padding.
-const LEAF_BYTES_MAX: usize = 128 << 10;
-/// The children of a full branch. With revisions as keys they fit into a page.
-const CHILDREN: usize = 112;
 /// Without a free list, bbolt finds the free pages itself.
 const NO_FREE_LIST: u64 = u64::MAX;
 
@@ -93,8 +88,10 @@ impl BoltWriter {
     pub(crate) fn push(&mut self, key: Bytes, value: Bytes, value_len: usize) {
         let bytes = ELEMENT_BYTES + key.len() + value_len;
         let capacity = self.leaf_bytes.next_multiple_of(PAGE_BYTES);
-        let is_dense = capacity - self.leaf_bytes <= capacity / PADDING_PART;
-        if (is_dense && self.leaf_bytes + bytes > capacity) || self.leaf_bytes >= LEAF_BYTES_MAX {
+        let divisor = ETCD_FILES.leaf_padding_divisor;
+        let is_dense = divisor.record(capacity - self.leaf_bytes <= capacity / divisor.get());
+        if (is_dense && self.leaf_bytes + bytes > capacity) || ETCD_FILES.leaf_bytes_max.is_reached_by(self.leaf_bytes)
+        {
             self.close_leaf();
         }
         self.leaf.push(Element { key, value, value_len });
@@ -141,8 +138,9 @@ impl BoltWriter {
         self.levels.resize_with(self.levels.len().max(height + 1), Vec::new);
         self.levels[height].push(child);
         // Two remain for the last branch: bbolt panics when it rebalances an only child.
-        if self.levels[height].len() == CHILDREN + 2 {
-            self.close_branch(height, CHILDREN);
+        let children = ETCD_FILES.branch_children;
+        if children.record(self.levels[height].len() == children.get() + 2) {
+            self.close_branch(height, children.get());
         }
     }
 

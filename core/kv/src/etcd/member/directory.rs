@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_core::disk::{Disk, File, OpenMode, read_file, replace_file};
+use quorate_core::probe;
 
 use super::MemberData;
 use super::wal::{Wal, WalFile, WalPosition, sequence_of};
@@ -144,8 +145,10 @@ impl<D: Disk> EtcdDirectory<D> {
                 return refuse("etcd has run on it since its migration. To convert it again, add --migrate-from-etcd");
             }
             // etcd has had a quorum since, so the earlier migration had no cutover, and its data has no write.
+            probe!("migration: etcd has run since an earlier migration", started.is_some());
             discard()?;
         }
+        probe!("migration: a restarted node continues its migration", started.as_deref() == Some(position.as_bytes()));
         // Also if it is unchanged: an earlier process may not have synced it.
         replace_file(&self.disk, &self.dir.join(MIGRATING), position.as_bytes())?;
         Ok(EtcdSetup::Migrate(Box::new(data)))
@@ -154,6 +157,7 @@ impl<D: Disk> EtcdDirectory<D> {
     fn prepare_without_database(&self, database: Database, was_started: bool, own: OwnData) -> EtcdResult<EtcdSetup> {
         let is_sealed = database == Database::MigratedMarker || self.exists(&self.snap(MIGRATED_DATABASE))?;
         if was_started || (is_sealed && database == Database::Missing) {
+            probe!("migration: a restarted node completes an interrupted seal");
             self.seal()?;
         } else if !is_sealed && own == OwnData::None && !self.wal_names()?.is_empty() {
             return Err(corrupt("it has etcd's WAL, but no member/snap/db; start etcd on it, or move member/ away"));

@@ -12,9 +12,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 use quorate_core::disk::File;
+use quorate_core::probe;
 
 use crate::etcd::error::{EtcdError, EtcdResult, RESTART_ETCD, corrupt};
 use crate::etcd::schema::decode;
+use crate::tuning::ETCD_FILES;
 
 const METADATA: i64 = 1;
 const ENTRY: i64 = 2;
@@ -26,7 +28,6 @@ const SNAPSHOT: i64 = 5;
 const NORMAL_ENTRY: i32 = 0;
 const LENGTH_BYTES: u64 = 8;
 const SECTOR_BYTES: u64 = 512;
-const READ_BYTES: u64 = 1 << 20;
 /// The limit on the memory that a corrupt length can claim.
 const RECORD_BYTES_MAX: u64 = 256 << 20;
 
@@ -239,6 +240,7 @@ impl Scan {
                 if wal.last.index == 0 || !(self.gapless_from..=wal.last.index.saturating_add(1)).contains(&index) {
                     self.gapless_from = index;
                 }
+                probe!("migration: an entry of etcd's WAL replaces earlier ones", index <= wal.last.index);
                 wal.last = WalPosition { term, index };
                 wal.has_run |= kind == NORMAL_ENTRY;
                 wal.entries.truncate(wal.entries.partition_point(|entry| entry.at.index < index));
@@ -292,7 +294,9 @@ impl FrameReader<'_> {
     /// The next bytes; fewer at the end of the file.
     fn take(&mut self, len: u64) -> EtcdResult<Bytes> {
         if (self.unread.len() as u64) < len {
-            let mut bytes = vec![0; len.max(READ_BYTES) as usize];
+            let read_bytes = ETCD_FILES.wal_read_bytes;
+            let size = if read_bytes.is_exceeded_by(len) { len } else { read_bytes.get() };
+            let mut bytes = vec![0; size as usize];
             let read = self.file.read_at(self.offset, &mut bytes)?;
             bytes.truncate(read);
             self.unread = bytes.into();

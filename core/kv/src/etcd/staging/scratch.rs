@@ -11,12 +11,8 @@ use bytes::{Buf, BufMut, Bytes};
 use quorate_core::disk::{Disk, File, OpenMode};
 
 use crate::etcd::error::{EtcdError, EtcdResult};
+use crate::tuning::STAGING;
 
-/// The default size of a sorted run, and of a spool's buffer.
-const MEMORY_BYTES: usize = 16 << 20;
-/// Once a spool has a file, it writes this much at a time.
-const WRITE_BYTES: usize = 1 << 20;
-const READ_BYTES: u64 = 64 << 10;
 const PAIR_HEADER_BYTES: usize = 8;
 
 type CreateFile = dyn Fn() -> io::Result<Box<dyn File>> + Send + Sync;
@@ -38,12 +34,12 @@ impl Scratch {
             let file = disk.open(&path, OpenMode::CreateNew)?;
             disk.remove(&path).map(|()| Box::new(file) as Box<dyn File>)
         };
-        Self { create: Some(Arc::new(create)), memory_bytes: MEMORY_BYTES }
+        Self { create: Some(Arc::new(create)), memory_bytes: STAGING.memory_bytes.get() }
     }
 
     /// Uses only memory, which is then not bounded.
     pub fn in_memory() -> Self {
-        Self { create: None, memory_bytes: MEMORY_BYTES }
+        Self { create: None, memory_bytes: STAGING.memory_bytes.get() }
     }
 
     /// Creates a file that disappears when it is closed.
@@ -90,15 +86,16 @@ impl Spool {
         self.buffer.put_u32_le(value.len() as u32);
         self.buffer.put_slice(key);
         self.buffer.put_slice(value);
-        let limit = self.scratch.memory_bytes.min(if self.file.is_some() { WRITE_BYTES } else { usize::MAX });
-        if self.buffer.len() < limit || self.scratch.create.is_none() {
+        let is_full = (self.file.is_some() && STAGING.write_bytes.is_reached_by(self.buffer.len()))
+            || self.buffer.len() >= self.scratch.memory_bytes;
+        if !is_full || self.scratch.create.is_none() {
             return Ok(());
         }
         let file = self.file.take().map_or_else(|| self.scratch.file(), Ok).map_err(EtcdError::Scratch)?;
         self.file.insert(file).write_at(self.written, &self.buffer).map_err(EtcdError::Scratch)?;
         self.written += self.buffer.len() as u64;
         self.buffer.clear();
-        self.buffer.shrink_to(2 * WRITE_BYTES);
+        self.buffer.shrink_to(2 * STAGING.write_bytes.get());
         Ok(())
     }
 
@@ -147,14 +144,14 @@ impl SpoolReader {
             if missing > self.end - self.at {
                 return Err(EtcdError::Scratch(io::ErrorKind::InvalidData.into()));
             }
-            let end = self.end.min(self.at + missing.max(READ_BYTES));
+            let end = self.end.min(self.at + missing.max(STAGING.read_bytes.get()));
             let mut bytes = self.unread.to_vec();
             spool.read(self.at, end, &mut bytes)?;
             self.at = end;
             self.unread = bytes.into();
         }
         let taken = self.unread.split_to(len);
-        if len as u64 > READ_BYTES {
+        if STAGING.read_bytes.is_exceeded_by(len as u64) {
             // The reader of each run must not retain a large value.
             self.unread = Bytes::copy_from_slice(&self.unread);
         }

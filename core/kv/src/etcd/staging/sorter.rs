@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::scratch::{Scratch, Spool, SpoolReader};
 use crate::etcd::error::EtcdResult;
+use crate::tuning::STAGING;
 
 /// Collects pairs, and writes them to a spool in sorted runs.
 pub(crate) struct ExternalSorter {
@@ -48,7 +49,8 @@ impl ExternalSorter {
             self.data.extend_from_slice(part);
         }
         self.pairs.push(PairAt { key, end: self.data.len() });
-        if self.data.len() + size_of_val(&self.pairs[..]) >= self.run_bytes { self.write_run() } else { Ok(()) }
+        let run_bytes = self.data.len() + size_of_val(&self.pairs[..]);
+        if STAGING.memory_bytes.record(run_bytes >= self.run_bytes) { self.write_run() } else { Ok(()) }
     }
 
     pub(crate) fn finish(mut self) -> EtcdResult<SortedRuns> {

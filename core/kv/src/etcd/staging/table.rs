@@ -5,9 +5,7 @@ use bytes::Bytes;
 use super::scratch::{Scratch, Spool, SpoolReader};
 use super::sorter::MergedRuns;
 use crate::etcd::error::{EtcdResult, corrupt};
-
-/// The distance between two entries of the index.
-const BLOCK_BYTES: u64 = 16 << 10;
+use crate::tuning::STAGING;
 
 pub(super) struct SortedTable {
     spool: Spool,
@@ -28,7 +26,7 @@ impl SortedTable {
             if last.replace(key.clone()).as_ref() == Some(&key) {
                 return Err(corrupt("the source has a record twice"));
             }
-            if blocks.last().is_none_or(|block| spool.len() - block.offset >= BLOCK_BYTES) {
+            if blocks.last().is_none_or(|block| STAGING.block_bytes.is_reached_by(spool.len() - block.offset)) {
                 blocks.push(Block { first_key: key[..].into(), offset: spool.len() });
             }
             spool.push(&key, &value)?;

@@ -3,7 +3,13 @@
 use super::*;
 
 /// The real ages and response limit, with a smaller capacity.
-const SCALED: Bounds = Bounds { count_max: 30, bytes_max: 1 << 20, ..BOUNDS };
+const SCALED: Bounds = Bounds {
+    age_min: APPLY.idempotency_age_min.default,
+    age_max: APPLY.idempotency_age_max.default,
+    count_max: 30,
+    bytes_max: 1 << 20,
+    response_bytes_max: APPLY.idempotency_response_bytes_max.default,
+};
 const NANOSECOND: Duration = Duration::from_nanos(1);
 
 #[derive(Default)]
@@ -74,7 +80,7 @@ impl Table {
 
 #[test]
 fn limits_match_the_manual() {
-    let Bounds { age_min, age_max, count_max, bytes_max, response_bytes_max } = BOUNDS;
+    let Bounds { age_min, age_max, count_max, bytes_max, response_bytes_max } = bounds();
     assert_eq!((age_min.as_secs(), age_max.as_secs()), (60, 24 * 3_600));
     assert_eq!((count_max, bytes_max, response_bytes_max), (500_000, 64 << 20, 64 << 10));
 }

@@ -25,10 +25,10 @@ const NOT_LATE: &str = "a lease expires soon after its TTL";
 const RESPONDS_IN_ORDER: &str = "a stream responds to each renewal once and in order";
 const REMAINING_TIME: &str = "the remaining time of a lease is not understated";
 
-/// Once a leader has applied a command after a lease's expiry, it must revoke the lease within this time.
+/// Once a leader has applied a command after a lease's expiry, it must revoke the lease within this time per tick.
 const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(2);
-/// A tick may leave expired leases to the next one after it has deleted this many leases and keys.
-const TICK_WORK_MIN: usize = 100;
+/// A tick may spend this much of its limit on the deadlines of renewed and revoked leases, which the model lacks.
+const HIDDEN_TICK_WORK: usize = 900;
 /// After the faults, a lease is gone this long after its TTL.
 const EXPIRES_WITHIN: Duration = Duration::from_millis(2_500);
 
@@ -57,17 +57,22 @@ pub(super) fn expire(state: &mut State, tick: &Entry, coverage: &mut Coverage) -
     leases.sort_by_key(|lease| (lease.expiry, lease.id));
     let mut work = 0;
     let mut expired = 0;
-    let mut is_postponing = false;
+    // Among leases with equal expiry, a tick may leave any.
+    let mut postponed = Duration::MAX;
     for lease in leases {
         let violation = |property, what| {
             let explanation = format!("the tick at index {}, {:?}, {what} {lease:?}", tick.index, tick.time);
             Err(Violation::new(property, explanation, []))
         };
         match (left.remove(&lease.id), lease.expiry <= tick.time) {
-            (true, true) if work < TICK_WORK_MIN => return violation(NOT_LATE, "left"),
-            (true, _) => is_postponing = true,
+            (true, true) if work + HIDDEN_TICK_WORK < state.thresholds.expiry_due_max => {
+                return violation(NOT_LATE, "left");
+            }
+            (true, _) => postponed = postponed.min(lease.expiry),
             (false, false) => return violation(NEVER_EARLY, "revoked"),
-            (false, true) if is_postponing => return violation(NOT_LATE, "left an earlier lease, but revoked"),
+            (false, true) if postponed < lease.expiry => {
+                return violation(NOT_LATE, "left an earlier lease, but revoked");
+            }
             (false, true) => {
                 let keys = state.lease_keys(lease.id).count();
                 work += 1 + keys;
@@ -167,7 +172,7 @@ fn check_overdue(write: &Write<'_>, writes: &[Write<'_>]) -> Result<(), Violatio
     };
     let late = writes.iter().find(|later| {
         later.follows(call, first.term)
-            && later.first.context.time > last.context.time + EXPIRY_DELAY_MAX
+            && later.first.context.time > last.context.time + EXPIRY_DELAY_MAX * first.state.expiry_ticks()
             && later.last.state.leases.get(lease.id) == Some(lease)
     });
     late.map_or(Ok(()), |Write { call, last, .. }| {
