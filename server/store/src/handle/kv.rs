@@ -13,11 +13,7 @@ use super::Store;
 use super::entry::{Entry, IntoValue, bytes_of, value_of};
 use super::error::Result;
 use super::txn::{Op, Txn};
-
-/// The size of the first page of a scan, which is read in the caller's task if it is cheap, and of the later ones.
-const FIRST_PAGE_ITEMS: usize = 256;
-const PAGE_ITEMS: usize = 4096;
-const PAGE_BYTES: usize = 1 << 20;
+use crate::tuning::HANDLE;
 
 /// The keys with a prefix, at one revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,21 +121,24 @@ impl Store {
     /// See [`Error`](crate::Error).
     pub async fn scan(&self, prefix: impl AsRef<[u8]>) -> Result<Scan> {
         let prefix = bytes_of(prefix);
-        let items_max = FIRST_PAGE_ITEMS;
-        let listing = quorate_kv::Listing { prefix, items_max, bytes_max: PAGE_BYTES, ..Default::default() };
+        let items_max = HANDLE.first_page_items.get();
+        let bytes_max = HANDLE.page_bytes_max.get();
+        let listing = quorate_kv::Listing { prefix, items_max, bytes_max, ..Default::default() };
         let (revision, first) = self.backend.first_page(listing.clone(), self.consistency).await?;
+        let is_full = HANDLE.first_page_items.is_reached_by(first.kvs.len());
+        HANDLE.page_bytes_max.record(first.next.is_some() && !is_full);
         let store = self.clone();
         let listing = quorate_kv::Listing { revision: Some(revision), ..listing };
         let rest = stream::try_unfold((first.next, first.kvs.len()), move |(after, items)| {
-            // A page prefetches `items_max` items, even those that then exceed its byte limit.
-            let items_max = (2 * items).clamp(1, PAGE_ITEMS);
             let store = store.clone();
-            let listing = quorate_kv::Listing { after, items_max, ..listing.clone() };
+            let listing = quorate_kv::Listing { after, ..listing.clone() };
             async move {
                 if listing.after.is_none() {
                     return Ok(None);
                 }
-                let page = store.backend.next_page(listing).await?;
+                // A page prefetches `items_max` items, even those that then exceed its byte limit.
+                let items_max = HANDLE.page_items_max.limit(2 * items).max(1);
+                let page = store.backend.next_page(quorate_kv::Listing { items_max, ..listing }).await?;
                 let next = (page.next, page.kvs.len());
                 Result::<_>::Ok(Some((page.kvs, next)))
             }

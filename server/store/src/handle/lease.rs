@@ -12,17 +12,18 @@ use futures_util::future::Shared;
 use openraft_rt::Instant;
 use quorate::Reason;
 use quorate::inside::Moment;
+use quorate_core::probe;
 
 use super::Store;
 use super::entry::{IntoValue, LeaseId, bytes_of};
 use super::error::{Error, Result};
 use super::tasks::unless;
 use crate::service::{self, RENEWALS_PER_TTL};
+use crate::tuning::HANDLE;
 
 /// The holder gives a lease up this part of its TTL before it can expire, because clocks run at different rates.
 const MARGINS_PER_TTL: u32 = 10;
-/// How long a shutdown waits for the revocation of dropped leases.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval at which a shutdown checks whether the dropped leases are revoked.
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A lease that a background task renews. Its keys are deleted when it ends: at once if it is dropped or revoked, and
@@ -67,6 +68,7 @@ impl Store {
         let ttl = Duration::from_secs(ttl_s.unsigned_abs());
         // The TTL counts from some time after a request was sent, and the grant may have waited for a leader.
         if sent.elapsed() > ttl / RENEWALS_PER_TTL {
+            probe!("handle: a lease is renewed at once after a slow grant");
             sent = Moment::now();
             if !self.backend.renew(id).await.map_err(service::Error::after_write)? {
                 return Err(Error::Unknown(Reason::Timeout));
@@ -97,10 +99,10 @@ impl Store {
                 })
                 .await
             };
-            match self
-                .timeout((sent + (ttl - ttl / MARGINS_PER_TTL)).saturating_duration_since(Moment::now()), renewal)
-                .await
-            {
+            let left = (sent + (ttl - ttl / MARGINS_PER_TTL)).saturating_duration_since(Moment::now());
+            let outcome = self.timeout(left, renewal).await;
+            probe!("handle: a lease is given up because no renewal succeeds in time", outcome.is_none());
+            match outcome {
                 Some(Ok(Some(renewed))) => sent = renewed,
                 _ => return,
             }
@@ -114,7 +116,8 @@ impl Store {
                 self.sleep(RELEASE_POLL_INTERVAL).await;
             }
         };
-        self.timeout(RELEASE_TIMEOUT, released).await;
+        let waited = self.timeout(HANDLE.release_timeout.get(), released).await;
+        HANDLE.release_timeout.record(waited.is_none());
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
 use quorate::Bytes;
+use quorate_core::probe;
 
 use super::Store;
 use super::backend::Pending;
@@ -125,7 +126,10 @@ impl Store {
             match self.attempt(ttl, &enter).await {
                 Ok(Some(lock)) => return Ok(lock),
                 Err(error) if !error.is_transient() && !matches!(error, Error::LeaseExpired) => return Err(error),
-                Ok(None) | Err(_) => self.sleep(RETRY_DELAY).await,
+                Ok(None) | Err(_) => {
+                    probe!("handle: a waiter for a lock queues again");
+                    self.sleep(RETRY_DELAY).await;
+                }
             }
         }
     }
@@ -208,9 +212,12 @@ async fn wait_for_deletion(store: &Store, key: &Bytes, held: Compare) -> Result<
 }
 
 fn lock_name(name: impl AsRef<[u8]>) -> Result<Bytes> {
-    match name.as_ref().len() {
+    let len = name.as_ref().len();
+    probe!("limit: the name of a handle's lock is exactly at its limit", len == LOCK_NAME_BYTES_MAX);
+    probe!("limit: the name of a handle's lock is above its limit", len > LOCK_NAME_BYTES_MAX);
+    match len {
         1..=LOCK_NAME_BYTES_MAX => Ok(bytes_of(name)),
-        len => Err(Error::Rejected(format!("the name has {len} bytes; use 1 to {LOCK_NAME_BYTES_MAX}"))),
+        _ => Err(Error::Rejected(format!("the name has {len} bytes; use 1 to {LOCK_NAME_BYTES_MAX}"))),
     }
 }
 

@@ -1,22 +1,12 @@
 //! Decodes large requests and encodes large responses on a blocking thread, within reserved memory.
 
-use std::time::Duration;
-
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
 use quorate::{Bytes, Reason};
 
 use super::memory::{PoolPressure, Reserved};
 use super::{Error, Result, Service};
-
-/// A decoded request up to this size needs no reservation: the charge for its stream covers it.
-const UNRESERVED_BYTES: usize = 8 << 10;
-/// A larger request is decoded on a thread, and a response with a larger reservation is encoded on one.
-const INLINE_BYTES: usize = 1 << 20;
-/// A short scan's result has no reservation. It is encoded inline: waiting for a thread, its memory would be uncounted.
-const UNRESERVED_INLINE_BYTES: usize = 8 << 20;
-/// How long a request waits for memory.
-const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::tuning::{CODEC, REJECTION};
 
 /// Estimates the memory that the objects and arrays of a JSON text take once parsed, excluding strings.
 pub(crate) fn json_structure_bytes(text: &[u8]) -> usize {
@@ -31,15 +21,16 @@ impl Service {
         bytes: usize,
         decode: impl FnOnce() -> T + Send + 'static,
     ) -> Result<Reserved<T>> {
-        if bytes <= UNRESERVED_BYTES {
+        if !CODEC.unreserved_bytes.is_exceeded_by(bytes) {
             return Ok(decode().into());
         }
         if bytes > self.decoding.bytes() {
             return Err(Error::RequestTooComplex { bytes, bytes_max: self.decoding.bytes() });
         }
-        let memory = Box::pin(Runtime::timeout(MEMORY_TIMEOUT, self.decoding.reserve(bytes))).await;
+        let memory = Box::pin(Runtime::timeout(REJECTION.decoding_timeout.get(), self.decoding.reserve(bytes))).await;
+        REJECTION.decoding_timeout.record(memory.is_err());
         let memory = Some(memory.map_err(|_| Error::NotApplied(Reason::Overloaded))?);
-        if bytes <= INLINE_BYTES {
+        if !CODEC.inline_bytes.is_exceeded_by(bytes) {
             return Ok(Reserved { value: decode(), memory });
         }
         let decoded = Runtime::spawn_blocking(move || Reserved { value: decode(), memory }).await;
@@ -61,8 +52,8 @@ impl EncodedResponse {
         encode: impl FnOnce(&T, Vec<u8>) -> Vec<u8> + Send + 'static,
     ) -> Result<Self> {
         let is_inline = match &memory {
-            Some(memory) => memory.bytes() <= INLINE_BYTES,
-            None => len(&value) <= UNRESERVED_INLINE_BYTES,
+            Some(memory) => !CODEC.inline_bytes.is_exceeded_by(memory.bytes()),
+            None => !CODEC.unreserved_inline_bytes.is_exceeded_by(len(&value)),
         };
         let encode = move || match memory {
             None => Self { bytes: encode(&value, Vec::new()).into(), pressure: None },

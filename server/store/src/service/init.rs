@@ -8,6 +8,7 @@ use std::time::Duration;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
 use quorate::{Consistency, Reason, View};
+use quorate_core::probe;
 use quorate_kv::{KvCommand, Retention, Settings};
 
 use super::{Error, Idempotency, MemberTable, RequestPhase, Result, Service, ServiceError};
@@ -50,6 +51,7 @@ impl Service {
             Ok(())
         };
         Runtime::timeout(APPLY_TIMEOUT, reached).await.unwrap_or_else(|_| {
+            probe!("service: a stale read stops waiting for the last write of its node");
             let _ = self.last_write_index.compare_exchange(index, 0, Ordering::AcqRel, Ordering::Acquire);
             Ok(())
         })

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
+use quorate_core::tuning::Knob;
 
 use crate::sync::{Mutex, lock};
 
@@ -21,6 +22,8 @@ pub(super) struct WorkLimiter(Arc<Mutex<LimiterState>>);
 #[derive(Default)]
 struct LimiterState {
     running_max: usize,
+    /// The source of `running_max`, if it is a knob.
+    knob: Option<Knob<usize>>,
     running: usize,
     last_ticket: u64,
     waiting: BTreeMap<u64, Waker>,
@@ -29,6 +32,13 @@ struct LimiterState {
 impl WorkLimiter {
     pub(super) fn new(running_max: usize) -> Self {
         Self(Arc::new(Mutex::new(LimiterState { running_max, ..LimiterState::default() })))
+    }
+
+    /// A limiter that records at its knob whether work has to wait.
+    pub(super) fn tuned(running_max: Knob<usize>) -> Self {
+        let limiter = Self::new(running_max.get());
+        lock(&limiter.0).knob = Some(running_max);
+        limiter
     }
 
     pub(super) async fn acquire(&self) -> WorkPermit {
@@ -42,6 +52,9 @@ impl WorkLimiter {
     fn enqueue(&self) -> WorkPermit {
         let mut state = lock(&self.0);
         let is_held = state.running < state.running_max;
+        if let Some(knob) = &state.knob {
+            knob.record(!is_held);
+        }
         state.running += usize::from(is_held);
         state.last_ticket += 1;
         WorkPermit { limiter: self.clone(), ticket: state.last_ticket, is_held }

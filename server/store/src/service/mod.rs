@@ -59,7 +59,6 @@ pub(crate) use self::lock::{
 };
 pub use self::options::{Budgets, InitialSettings, StoreOptions};
 pub(crate) use self::quota::StoreSizes;
-pub(crate) use self::renewals::RENEWAL_BATCH_MAX;
 pub(crate) use self::watch::{
     EventFeed, EventFilter, FeedCursor, WatchSpec, WatchStats, WatchStream, WatchSync, WatchUpdate, WatchWakeup,
 };
@@ -69,11 +68,12 @@ use self::auth::{Authenticator, CallerContext};
 use self::cluster::{CutoverState, ETCD_SNAPSHOTS_MAX};
 use self::diagnostics::{RevisionSamples, SampleRing};
 use self::error::Result;
-use self::kv::{PINNED_VIEWS_MAX, PageCounts, ScanLimits};
+use self::kv::{PageCounts, ScanLimits};
 use self::limiter::WorkLimiter;
 use self::memory::{MemoryPool, MemoryShares};
 use self::renewals::RenewalQueue;
 use self::watch::WatchHub;
+use crate::tuning::SCAN;
 
 /// The operations of a node's store, bound to one caller: see [`auth`]. Every request clones it.
 #[derive(Clone)]
@@ -137,7 +137,7 @@ impl Service {
             hub: WatchHub::new(memory.watches),
             scans: ScanLimits::new(memory.reads),
             page_counts: PageCounts::default(),
-            pinned_views: Arc::new(Semaphore::new(PINNED_VIEWS_MAX)),
+            pinned_views: Arc::new(Semaphore::new(SCAN.pinned_views_max.get())),
             etcd_snapshots: Arc::new(Semaphore::new(ETCD_SNAPSHOTS_MAX)),
             cutover: CutoverState::new(),
             decoding: MemoryPool::new(memory.decoding),

@@ -1,33 +1,30 @@
 //! Batches the lease renewals of all keep-alive streams of a node.
 //!
 //! A renewal is a write, and a round of replication costs as much as a hundred renewals. A batch waits until it has as
-//! many leases as were pending at once since the previous batch, for at most [`DELAY_MAX`]. So clients that renew
-//! again right after each response are not delayed, and a steady flow causes few writes. A lease's time to live starts
-//! when its batch is proposed, and no renewal gets a response before it is committed.
+//! many leases as were pending at once since the previous batch, for at most `RENEWAL.delay_max`. So clients that
+//! renew again right after each response are not delayed, and a steady flow causes few writes. A lease's time to live
+//! starts when its batch is proposed, and no renewal gets a response before it is committed.
 
 use std::sync::Mutex;
-use std::time::Duration;
 
 use futures_channel::oneshot;
 use futures_util::future::join_all;
 use openraft_rt::{AsyncRuntime, Select2};
 use quorate::Reason;
 use quorate::inside::{Runtime, lock};
+use quorate_core::probe;
 
 use super::auth::CallerContext;
 use super::{Error, Idempotency, Result, Service};
+use crate::tuning::RENEWAL;
 
-/// The maximum number of renewals in one write.
-pub(crate) const RENEWAL_BATCH_MAX: usize = 1_000;
 /// Above the encoded size of an id, with its part of the command's overhead.
 const ID_BYTES_MAX: usize = 16;
-/// A small part of the shortest time to live, which is a second.
-const DELAY_MAX: Duration = Duration::from_millis(10);
 
 /// The revision, and the time to live of each lease.
 type Renewed = Result<(u64, Vec<i64>)>;
 
-/// Holds the requests of at most [`DELAY_MAX`]. A stream sends one at a time.
+/// Holds the requests of at most `RENEWAL.delay_max`. A stream sends one at a time.
 #[derive(Default)]
 pub(super) struct RenewalQueue(Mutex<QueueState>);
 
@@ -61,7 +58,7 @@ impl RenewalQueue {
         state.waiting_leases += renewal.ids.len();
         state.waiting.push(renewal);
         state.peak_leases = state.peak_leases.max(state.waiting_leases + state.written_leases);
-        if state.waiting_leases >= state.peak_leases.min(RENEWAL_BATCH_MAX) {
+        if state.waiting_leases >= RENEWAL.batch_max.limit(state.peak_leases) {
             state.is_incomplete = None;
         }
         completed
@@ -86,9 +83,10 @@ struct PendingBatch(Option<Service>);
 impl PendingBatch {
     async fn run(mut self, is_complete: oneshot::Receiver<()>) {
         // The batch is written whatever the result.
-        let _ = Runtime::timeout(DELAY_MAX, is_complete).await;
+        let waited = Runtime::timeout(RENEWAL.delay_max.get(), is_complete).await;
+        RENEWAL.delay_max.record(waited.is_err());
         let Some(store) = self.0.take() else { return };
-        let leases_max = RENEWAL_BATCH_MAX.min(store.options.request_bytes_max / ID_BYTES_MAX);
+        let leases_max = RENEWAL.batch_max.get().min(store.options.request_bytes_max / ID_BYTES_MAX);
         join_all(into_writes(store.renewals.take(), leases_max).into_iter().map(|renewals| write(&store, renewals)))
             .await;
     }
@@ -128,6 +126,7 @@ fn into_writes(mut batch: Vec<Renewal>, leases_max: usize) -> Vec<Vec<Renewal>> 
 async fn write(store: &Service, mut renewals: Vec<Renewal>) {
     let ids = Vec::from_iter(renewals.iter().flat_map(|renewal| &renewal.ids).copied());
     let leases = ids.len();
+    probe!("renewal: several streams share a write", renewals.len() > 1);
     let caller = store.with_context(renewals[0].context.clone());
     let abandoned = async {
         for renewal in &mut renewals {
@@ -183,7 +182,10 @@ mod tests {
         assert!((&mut second).now_or_never().is_none(), "three were pending");
         assert!(queue.push(renewal(1)).is_none() && second.now_or_never().is_some());
         assert_eq!(queue.take().len(), 2);
-        assert!(queue.push(renewal(RENEWAL_BATCH_MAX)).expect("the first").now_or_never().is_some(), "it is full");
+        assert!(
+            queue.push(renewal(RENEWAL.batch_max.get())).expect("the first").now_or_never().is_some(),
+            "it is full"
+        );
     }
 
     #[tokio::test]
@@ -196,10 +198,10 @@ mod tests {
         let before = node.metrics().last_index;
         let other = store.as_node();
         let requests =
-            [(&store, vec![3, 9]), (&store, vec![1]), (&store, vec![2; RENEWAL_BATCH_MAX]), (&other, vec![2])];
+            [(&store, vec![3, 9]), (&store, vec![1]), (&store, vec![2; RENEWAL.batch_max.get()]), (&other, vec![2])];
         let renewed = join_all(requests.map(|(store, ids)| store.renew_batched(ids))).await;
         let ttls = Vec::from_iter(renewed.into_iter().map(|renewed| renewed.expect("it is renewed").1));
-        assert_eq!(ttls, [vec![300, 0], vec![100], vec![200; RENEWAL_BATCH_MAX], vec![200]]);
+        assert_eq!(ttls, [vec![300, 0], vec![100], vec![200; RENEWAL.batch_max.get()], vec![200]]);
         assert_eq!(node.metrics().last_index - before, 3);
 
         assert!(other.renew_batched(vec![1]).now_or_never().is_none(), "its stream ends");

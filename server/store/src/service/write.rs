@@ -7,22 +7,19 @@
 //! `Service::write` in `auth/mod.rs` adds the caller, and `write_timed` in `diagnostics/timed.rs` calls the node.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
 use prost::Message as _;
 use quorate::inside::Runtime;
 use quorate::{Bytes, Consistency, Reason};
+use quorate_core::probe;
 use quorate_kv::{IdempotentCommand, KvCommand, KvOutcome, KvResponse};
 
 use super::memory::Reserved;
 use super::uncancellable::uncancellable;
 use super::{Error, Idempotency, IdempotencyError, Result, Service};
+use crate::tuning::REJECTION;
 
-/// How long a heavy write waits for those before it.
-const HEAVY_TIMEOUT: Duration = Duration::from_secs(5);
-/// A write that returns more than this is heavy.
-const LIGHT_RESPONSE_BYTES: usize = 256 << 10;
 /// The encodings of one command differ in length by less than this.
 const ENCODING_SLACK_BYTES: usize = 32;
 
@@ -78,7 +75,8 @@ impl Service {
         command: KvCommand,
         idempotency: &Idempotency,
     ) -> Result<Reserved<Executed>> {
-        let permit = Runtime::timeout(HEAVY_TIMEOUT, self.heavy_txns.acquire()).await;
+        let permit = Runtime::timeout(REJECTION.heavy_timeout.get(), self.heavy_txns.acquire()).await;
+        REJECTION.heavy_timeout.record(permit.is_err());
         let permit = permit.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
         let store = self.clone();
         let idempotency = idempotency.clone();
@@ -90,7 +88,8 @@ impl Service {
                 KvOutcome::Put { prev_kv: Some(kv), .. } => kv.encoded_len(),
                 _ => 0,
             };
-            let memory = if len > LIGHT_RESPONSE_BYTES { store.reserve_response(len).await } else { None };
+            let is_large = REJECTION.light_response_bytes.is_exceeded_by(len);
+            let memory = if is_large { store.reserve_response(len).await } else { None };
             Ok(Reserved { value, memory })
         })
         .await
@@ -105,7 +104,7 @@ impl Service {
             view.query(|state| keys.iter().filter_map(|key| quorate_kv::value_len(state, key)).sum::<usize>())
         });
         // A node that cannot read rejects the write, too.
-        bytes.unwrap_or(0) > LIGHT_RESPONSE_BYTES
+        REJECTION.light_response_bytes.is_exceeded_by(bytes.unwrap_or(0))
     }
 
     /// Enforces `--max-request-bytes`. The REST API has its own limit for a JSON document.
@@ -115,10 +114,13 @@ impl Service {
             return Ok(());
         }
         // An upgrade must not move the limit, so it always applies to the same encoding.
-        match command.encode_for(quorate_kv::V4_WORK_BUDGET).len() {
-            len if len <= bytes_max => Ok(()),
-            len => Err(Error::NotApplied(Reason::TooLarge { bytes: len as u64, bytes_max: bytes_max as u64 })),
+        let len = command.encode_for(quorate_kv::V4_WORK_BUDGET).len();
+        if len > bytes_max {
+            probe!("limit: a write is above the request limit");
+            return Err(Error::NotApplied(Reason::TooLarge { bytes: len as u64, bytes_max: bytes_max as u64 }));
         }
+        probe!("limit: a write is exactly at the request limit", len == bytes_max);
+        Ok(())
     }
 
     /// Fails unless all members have this machine version. Returns the cluster's version as this node knows it.

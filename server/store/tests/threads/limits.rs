@@ -1,6 +1,7 @@
 //! The limits on concurrent work and on logins.
 
 #[path = "../../src/service/limiter.rs"]
+#[expect(dead_code, reason = "a knob has its default here")]
 mod limiter;
 #[path = "../../src/service/auth/login_throttle.rs"]
 #[expect(dead_code, reason = "only what threads do with it is tested here")]

@@ -2,6 +2,7 @@
 
 use futures_util::future::join_all;
 use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
+use quorate_core::probe;
 use tonic::Status;
 
 use super::messages::{
@@ -11,7 +12,8 @@ use super::messages::{
 use super::method::{CallMetadata, MessageStream};
 use super::routes::GrpcRoutes;
 use crate::service::memory::Reserved;
-use crate::service::{Authz, Error, Idempotency, LeaseDetails, RENEWAL_BATCH_MAX, Service};
+use crate::service::{Authz, Error, Idempotency, LeaseDetails, Service};
+use crate::tuning::RENEWAL;
 
 pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
     routes
@@ -56,7 +58,7 @@ fn keep_alive(
     let renewed = stream::try_unfold((store, requests.fuse()), |(store, mut requests)| async move {
         let Some(LeaseId { id }) = requests.try_next().await? else { return Ok(None) };
         let mut ids = vec![id];
-        while ids.len() < RENEWAL_BATCH_MAX
+        while ids.len() < RENEWAL.batch_max.get()
             && let Some(Some(request)) = requests.next().now_or_never()
         {
             ids.push(request?.id);
@@ -64,6 +66,7 @@ fn keep_alive(
         let responses = match renew(&store, &ids).await {
             // One forbidden lease must not let the others expire. Its error ends the stream.
             Err(Error::Permission(_)) if ids.len() > 1 => {
+                probe!("renewal: a forbidden lease splits the renewals of a stream");
                 let mut singly = join_all(ids.into_iter().map(|id| renew_alone(&store, id))).await;
                 singly.sort_by_key(Result::is_err);
                 singly

@@ -24,13 +24,10 @@ use super::method::{
     CallHead, GrpcMethod, MessageStream, MethodHandler, STREAMED_BYTES_MAX, UnaryResponse, WireFormat,
 };
 use crate::service::origin::ClientOrigin;
+use crate::tuning::CODEC;
 
 const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 const GRPC: &[u8] = b"application/grpc";
-/// Ready responses are batched up to about this size.
-const BATCH_BYTES: usize = 32 << 10;
-/// Larger than what a watch reads at once. A smaller message that waited behind others would escape memory accounting.
-const UNBATCHED_BYTES: usize = 4 << 20;
 
 /// The gRPC methods by path. A server calls them without the router, whose layers cost as much as a small read.
 #[derive(Clone)]
@@ -128,13 +125,15 @@ impl HttpBody for GrpcBody {
         let this = self.get_mut();
         let mut batch = Vec::new();
         while this.unbatched.is_none()
-            && batch.len() < BATCH_BYTES
+            && !CODEC.grpc_batch_bytes.is_reached_by(batch.len())
             && let Some(Poll::Ready(next)) = this.messages.as_mut().map(|messages| messages.poll_next_unpin(cx))
         {
             match next {
                 // The message keeps its memory reservation until it is sent.
-                Some(Ok(long)) if long.len() >= UNBATCHED_BYTES => this.unbatched = Some(long),
-                Some(Ok(first)) if batch.is_empty() && first.len() >= BATCH_BYTES => this.unbatched = Some(first),
+                Some(Ok(long)) if CODEC.grpc_unbatched_bytes.is_reached_by(long.len()) => this.unbatched = Some(long),
+                Some(Ok(first)) if batch.is_empty() && CODEC.grpc_batch_bytes.is_reached_by(first.len()) => {
+                    this.unbatched = Some(first)
+                }
                 Some(Ok(short)) => batch.extend_from_slice(&short),
                 Some(Err(status)) => {
                     this.messages = None;

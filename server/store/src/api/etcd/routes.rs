@@ -23,6 +23,7 @@ use super::{gateway, protobuf};
 use crate::service::memory::Reserved;
 use crate::service::origin::ClientOrigin;
 use crate::service::{Authz, Error, RequestPhase, RootCheck, Service};
+use crate::tuning::REJECTION;
 
 /// Requires the role root, which the service checks in the state that it reads or changes.
 pub(super) const ADMIN: Authz = Authz::Root(RootCheck::Service);
@@ -30,8 +31,7 @@ pub(super) const ADMIN: Authz = Authz::Root(RootCheck::Service);
 const OVERHEAD_BYTES: usize = 512 << 10;
 /// The size limit of unauthenticated requests.
 const PUBLIC_BYTES_MAX: usize = 8 << 10;
-/// How long a call that requires a leader waits for an election.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The interval between checks for a leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The methods that a learner serves. `Range` and `RangeStream` decide per request.
 const LEARNER_METHODS: [&str; 7] = [
@@ -243,7 +243,10 @@ impl Interceptor {
                     Runtime::sleep(POLL_INTERVAL).await;
                 }
             };
-            Box::pin(Runtime::timeout(LEADER_TIMEOUT, has_leader)).await.map_err(|_| no_leader())?;
+            let waited = Box::pin(Runtime::timeout(REJECTION.leader_timeout.get(), has_leader)).await;
+            if REJECTION.leader_timeout.record(waited.is_err()) {
+                return Err(no_leader());
+            }
         }
         let store = match self.store.authorize(self.authz, &self.name, credentials, origin).await {
             Err(Error::Permission(why)) if self.name == WATCH_METHOD => {

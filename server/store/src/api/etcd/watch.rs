@@ -25,13 +25,10 @@ use crate::service::memory::Reserved;
 use crate::service::{
     Authz, Error, EventFilter, Service, ServiceError, WatchSpec, WatchStream, WatchSync, WatchUpdate, WatchWakeup,
 };
+use crate::tuning::WATCH;
 
 /// The minimum interval between checks for due progress notifications.
 const TICK_MIN: Duration = Duration::from_millis(10);
-/// A progress notification is due after this many ticks without an event.
-const PROGRESS_TICKS: u32 = 10;
-/// Larger responses are fragmented for watchers that allow it.
-const FRAGMENT_BYTES: usize = 1536 << 10;
 /// The watch id of responses that concern no watcher, or all of them.
 const NO_WATCHER: i64 = -1;
 const NOPUT: i32 = 0;
@@ -62,7 +59,7 @@ fn serve(
     metadata: CallMetadata,
     requests: MessageStream<WatchRequest>,
 ) -> impl Stream<Item = Result<Reserved<WatchResponse>, Status>> + Send {
-    let tick = (store.options().progress_interval / PROGRESS_TICKS).max(TICK_MIN);
+    let tick = (store.options().progress_interval / WATCH.progress_ticks.get()).max(TICK_MIN);
     let session = WatchSession {
         watch: WatchStream::new(store),
         metadata,
@@ -135,7 +132,9 @@ impl WatchSession {
                 let empty = WatchResponse { fragment: is_fragment, ..response(id, header) };
                 let response = events.map(|events| WatchResponse { events, ..empty });
                 if self.fragmented.contains(&id) {
-                    for part in fragments(response.value, FRAGMENT_BYTES) {
+                    let parts = fragments(response.value, WATCH.fragment_bytes.get());
+                    WATCH.fragment_bytes.record(parts.len() > 1);
+                    for part in parts {
                         self.send(part);
                     }
                 } else {
@@ -250,13 +249,13 @@ impl WatchSession {
         for ticks in self.idle_ticks.values_mut() {
             *ticks += 1;
         }
-        if self.idle_ticks.values().all(|ticks| *ticks < PROGRESS_TICKS) {
+        if !self.idle_ticks.values().any(|ticks| WATCH.progress_ticks.is_reached_by(*ticks)) {
             return Ok(());
         }
         self.watch.reset_progress();
         let (WatchSync::All(header) | WatchSync::Started(header)) = self.watch.progress().await? else { return Ok(()) };
         for (id, ticks) in &mut self.idle_ticks {
-            if *ticks >= PROGRESS_TICKS && self.watch.has_started(*id) {
+            if WATCH.progress_ticks.is_reached_by(*ticks) && self.watch.has_started(*id) {
                 *ticks = 0;
                 self.ready.push_back(response(*id, header).into());
             }

@@ -6,6 +6,7 @@ use axum::body::{Body, HttpBody};
 use axum::http::{HeaderMap, header};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
+use quorate_core::probe;
 use quorate_kv::Document;
 use serde::Deserialize;
 
@@ -14,7 +15,9 @@ use crate::api::problem::{BodyReadError, Problem};
 /// Reads the whole body of a write. An excessive `Content-Length` is rejected before anything is read, and before `100
 /// Continue` is sent.
 pub(crate) async fn read_body(body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
-    collect(body, bytes_max).await.map_err(Problem::for_write)
+    let body = collect(body, bytes_max).await.map_err(Problem::for_write)?;
+    probe!("limit: a REST body is exactly at its limit", body.len() == bytes_max);
+    Ok(body)
 }
 
 /// Whether the body is raw bytes rather than JSON.
@@ -56,6 +59,7 @@ pub(crate) fn parse_json<'a, T: Deserialize<'a>>(body: &'a Bytes, example: &str)
 async fn collect(mut body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
     let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
     if announced > bytes_max {
+        probe!("limit: a REST body is above its limit");
         return Err(Problem::too_large("the value", bytes_max));
     }
     let mut collected = BytesMut::new();

@@ -9,6 +9,7 @@ use axum::http::Uri;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use quorate::Consistency;
+use quorate_core::probe;
 use quorate_kv::{ListPage, Listing};
 
 use super::api::{RestApi, RestResult};
@@ -18,10 +19,8 @@ use super::response::{document, with_read_headers, write_json};
 use super::store;
 use crate::api::problem::Problem;
 use crate::service::{Error, Service};
+use crate::tuning::SCAN;
 use crate::util::percent;
-
-/// A full listing is read and sent in chunks of about this size. Nothing else is held while the client reads.
-const CHUNK_BYTES: usize = 64 << 10;
 
 pub(crate) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
     let query =
@@ -30,7 +29,7 @@ pub(crate) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
     let (mut listing, is_pinned) = parse_listing(&query)?;
     if query.get("limit") == Some(b"all") {
         listing.items_max = usize::MAX;
-        listing.bytes_max = CHUNK_BYTES;
+        listing.bytes_max = SCAN.listing_chunk_bytes.get();
         return list_all(api.store, listing, consistency, is_pinned).await;
     }
     listing.items_max = query.limit(&api.limits).map_err(|problem| problem.or_value("all"))?;
@@ -95,7 +94,7 @@ async fn list_all(store: Service, listing: Listing, read: Consistency, is_pinned
         }
         None => pinned(&store, &listing, read).await?,
     };
-    if page.next.is_none() {
+    if !SCAN.listing_chunk_bytes.record(page.next.is_some()) {
         return Ok(with_read_headers(document(render(&listing, revision, &page, false)), read, revision));
     }
     let first_after = listing.after.clone();
@@ -108,6 +107,7 @@ async fn list_all(store: Service, listing: Listing, read: Consistency, is_pinned
 }
 
 /// A full listing in progress. With a delimiter it scans the keys twice, because all items precede all groups.
+/// Only one chunk is held while the client reads.
 struct ListingStream {
     store: Service,
     listing: Listing,
@@ -151,6 +151,7 @@ impl ListingStream {
         match (&page.next, self.section) {
             (Some(_), _) => {}
             (None, Some(ListingSection::Items)) if !self.listing.delimiter.is_empty() => {
+                probe!("listing: a listing in chunks starts its second pass for the groups");
                 json.extend_from_slice(BEFORE_GROUPS);
                 self.section = Some(ListingSection::Groups);
                 self.is_empty = true;

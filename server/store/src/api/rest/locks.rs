@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use bytes::Bytes;
+use quorate_core::probe;
 use quorate_kv::api::KeyValue;
 use serde::Deserialize;
 use serde_json::json;
@@ -108,7 +109,9 @@ fn parse_request(write: &RestWrite) -> RestResult<LockRequest> {
         return Err(Problem::invalid(detail));
     }
     let holder = body.holder.unwrap_or_default();
+    probe!("limit: the holder of a lock is exactly at its limit", holder.len() == HOLDER_BYTES_MAX);
     if holder.len() > HOLDER_BYTES_MAX {
+        probe!("limit: the holder of a lock is above its limit");
         return Err(Problem::too_large("holder", HOLDER_BYTES_MAX));
     }
     let wait = body.wait.map(|wait| Duration::from_secs_f64(wait.abs()));
@@ -123,7 +126,10 @@ fn token(uri: &Uri) -> RestResult<i64> {
 
 fn path_name(uri: &Uri) -> RestResult<Bytes> {
     let encoded = uri.path().strip_prefix("/locks/").unwrap_or_default();
-    item::checked_len("the name of the lock", item::decode(encoded)?, LOCK_NAME_BYTES_MAX)
+    let name = item::decode(encoded)?;
+    probe!("limit: the name of a REST lock is exactly at its limit", name.len() == LOCK_NAME_BYTES_MAX);
+    probe!("limit: the name of a REST lock is above its limit", name.len() > LOCK_NAME_BYTES_MAX);
+    item::checked_len("the name of the lock", name, LOCK_NAME_BYTES_MAX)
 }
 
 /// An etcd client may have written any bytes.

@@ -5,6 +5,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use quorate_core::probe;
 use serde::Deserialize;
 
 use super::body::{is_raw, parse_json, read_body};
@@ -67,6 +68,8 @@ fn key(headers: &HeaderMap) -> Result<Option<&[u8]>, Problem> {
     let mut lines = headers.get_all("idempotency-key").iter().map(HeaderValue::as_bytes);
     let Some(line) = lines.next() else { return Ok(None) };
     let key = line.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\"")).unwrap_or(line);
+    probe!("limit: an idempotency key is exactly at its limit", key.len() == KEY_BYTES_MAX);
+    probe!("limit: an idempotency key is above its limit", key.len() > KEY_BYTES_MAX);
     if lines.next().is_some() || !(1..=KEY_BYTES_MAX).contains(&key.len()) {
         let detail = format!("send one Idempotency-Key, of 1 to {KEY_BYTES_MAX} bytes: a random UUID, for example");
         return Err(Problem::invalid(detail));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::{Consistency, View};
+use quorate_core::probe;
 use quorate_kv::auth::{AuthStatus, Caller, PermissionError, Proof, User};
 
 use super::AuthView;
@@ -88,6 +89,7 @@ impl Service {
             };
         };
         let caller = user_caller(&token.name, Proof::Token(token.revision));
+        probe!("auth: a token is accepted without the leader", !is_confirmed);
         // Without the leader, the cluster time is unknown.
         if is_confirmed {
             self.auth.sessions.add(key, caller.clone());
@@ -118,6 +120,7 @@ impl Service {
         let mut attempt = throttle.start(address, name).await?;
         // Attempts queued behind the first check pass at once. With a round trip each, the queue might never drain.
         if let Some(verified) = cached(&self.node.read(Consistency::Stale).await?) {
+            probe!("auth: a password that waited for the throttle is cached");
             attempt.succeed();
             return Ok(verified);
         }

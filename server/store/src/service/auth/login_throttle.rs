@@ -14,20 +14,14 @@ use quorate_kv::auth::NAME_BYTES_MAX;
 use crate::service::ServiceError;
 use crate::service::origin::network_of;
 use crate::sync::{Mutex, lock};
+use crate::tuning::LOGIN;
 
-/// How many failures cause no delay: for one name, and for all names at an address.
-const FREE_FAILURES_PER_NAME: u32 = 2;
-const FREE_FAILURES_PER_IP: u32 = 20;
-/// The delay after the next failure. It doubles with each further one.
+/// The delay after the first failure that is not free. It doubles with each further one.
 const BACKOFF_MIN: Duration = Duration::from_millis(250);
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
-/// Failures are forgotten after this long without a new one.
-const FAILURE_TTL: Duration = Duration::from_secs(60);
 /// An attempt is rejected after waiting this long, or if this many are already waiting.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 const WAITERS_MAX: usize = 1024;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-const ENTRIES_MAX: usize = 10_000;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct ThrottleKey {
@@ -76,9 +70,10 @@ impl LoginThrottle {
     fn enqueue(&self, key: ThrottleKey) -> Result<LoginPermit<'_>, ServiceError> {
         let now = Moment::now();
         let mut all = lock(&self.0);
-        if all.len() >= ENTRIES_MAX {
+        let failure_ttl = LOGIN.failure_ttl.get();
+        if LOGIN.throttle_entries_max.is_reached_by(all.len()) {
             // Evict the entries of names first: one address can create many.
-            all.retain(|key, entry| entry.attempts > 0 || (key.name.is_none() && now < entry.open_at + FAILURE_TTL));
+            all.retain(|key, entry| entry.attempts > 0 || (key.name.is_none() && now < entry.open_at + failure_ttl));
         }
         let entry =
             all.entry(key.clone()).or_insert(ThrottleEntry { failures: 0, open_at: now, is_held: false, attempts: 0 });
@@ -86,7 +81,7 @@ impl LoginThrottle {
             return Err(ServiceError::TooManyLogins);
         }
         entry.attempts += 1;
-        if now >= entry.open_at + FAILURE_TTL {
+        if LOGIN.failure_ttl.record(now >= entry.open_at + failure_ttl) {
             entry.failures = 0;
         }
         Ok(LoginPermit { throttle: self, key, is_held: false, has_succeeded: false })
@@ -99,9 +94,12 @@ impl ThrottleKey {
     }
 
     fn backoff(&self, failures: u32) -> Duration {
-        let free = if self.name.is_some() { FREE_FAILURES_PER_NAME } else { FREE_FAILURES_PER_IP };
-        let Some(doublings) = failures.checked_sub(free + 1) else { return Duration::ZERO };
-        (BACKOFF_MIN * (1 << doublings.min(8))).min(BACKOFF_MAX)
+        let free = if self.name.is_some() { LOGIN.free_failures_per_name } else { LOGIN.free_failures_per_ip };
+        if !free.is_exceeded_by(failures) {
+            return Duration::ZERO;
+        }
+        let doublings = failures - free.get() - 1;
+        LOGIN.backoff_max.limit(BACKOFF_MIN * (1 << doublings.min(8)))
     }
 }
 
@@ -202,11 +200,11 @@ crate::sync::without_shuttle!(
             }
             assert_eq!(waits_ms, [0, 0, 0, 250, 500, 1000, 2000, 2000]);
             assert_eq!((guess(&throttle, 2, "root").await, guess(&throttle, 1, "ann").await), (0, 0));
-            for name in 0..=FREE_FAILURES_PER_IP {
+            for name in 0..=LOGIN.free_failures_per_ip.get() {
                 assert_eq!(guess(&throttle, 3, &name.to_string()).await, 0);
             }
             assert_eq!(guess(&throttle, 3, "one more").await, 250);
-            tokio::time::sleep(FAILURE_TTL + BACKOFF_MAX).await;
+            tokio::time::sleep(LOGIN.failure_ttl.get() + LOGIN.backoff_max.get()).await;
             assert_eq!((guess(&throttle, 1, "root").await, guess(&throttle, 1, "root").await), (0, 0));
         }
     }

@@ -25,6 +25,7 @@ use futures_util::FutureExt as _;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
 use quorate::{Bytes, Consistency, View, Written};
+use quorate_core::probe;
 use quorate_kv::KeyRange;
 use quorate_kv::auth::{AuthStatus, Caller, PermissionError, Permissions};
 
@@ -40,9 +41,7 @@ use self::password::PasswordPool;
 use self::sessions::SessionCache;
 use super::origin::ClientOrigin;
 use super::{Error, Result, Service};
-
-/// How long a node waits for the leader to confirm the permissions, before it uses its local state.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+use crate::tuning::REJECTION;
 
 /// A store's authentication state.
 pub(super) struct Authenticator {
@@ -177,6 +176,7 @@ impl Service {
             if signs || *self.caller() == Caller::Anonymous {
                 return Err(self.permission_error(error));
             }
+            probe!("auth: an unsigned write finds authentication enabled and is proposed again");
             signs = true;
         }
     }
@@ -214,10 +214,13 @@ impl Service {
 
     /// The newest available view. An operator must be able to authenticate without a quorum.
     async fn auth_view(&self) -> Result<AuthView> {
-        if self.node.has_leader()
-            && let Ok(Ok(view)) = Runtime::timeout(CONFIRM_TIMEOUT, self.read_timed(Consistency::Linearizable)).await
-        {
-            return Ok(AuthView { view, is_confirmed: true });
+        if self.node.has_leader() {
+            let read =
+                Runtime::timeout(REJECTION.confirm_timeout.get(), self.read_timed(Consistency::Linearizable)).await;
+            REJECTION.confirm_timeout.record(read.is_err());
+            if let Ok(Ok(view)) = read {
+                return Ok(AuthView { view, is_confirmed: true });
+            }
         }
         Ok(AuthView { view: self.node.read(Consistency::Stale).await?, is_confirmed: false })
     }

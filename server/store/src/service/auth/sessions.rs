@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant};
 use quorate::inside::{Moment, Runtime, lock};
+use quorate_core::probe;
 use quorate_kv::auth::Caller;
 use rand::Rng;
 use sha2::{Digest, Sha256};
 
-const SESSIONS_MAX: usize = 50_000;
+use crate::tuning::LOGIN;
 
 type SessionKey = [u8; 32];
 
@@ -55,10 +56,11 @@ impl SessionCache {
     pub(super) fn add(&self, key: SessionKey, caller: Arc<Caller>) {
         let now = Moment::now();
         let mut all = lock(&self.all);
-        if all.len() >= SESSIONS_MAX {
+        if LOGIN.sessions_max.is_reached_by(all.len()) {
             all.retain(|_, session| now < session.last_used + self.idle_max);
         }
-        if all.len() >= SESSIONS_MAX {
+        if LOGIN.sessions_max.is_reached_by(all.len()) {
+            probe!("auth: a full cache evicts sessions that have not expired");
             let mut by_user: BTreeMap<_, Vec<_>> = BTreeMap::new();
             for (key, session) in all.iter() {
                 by_user.entry(session.caller.name()).or_default().push((session.last_used, *key));

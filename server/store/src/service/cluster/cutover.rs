@@ -13,16 +13,17 @@ use futures_util::future::BoxFuture;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
 use quorate::{Consistency, NodeId, View};
+use quorate_core::probe;
 use quorate_kv::{Cutover, KvCommand, MemberRegistry};
 
 use super::fanout::FanoutTopic;
 use crate::service::limiter::WorkLimiter;
 use crate::service::{Error, Idempotency, Result, Service};
+use crate::tuning::FANOUT;
 
 /// A query whose effect is the seal. The response is an error message, if any.
 const SEAL: FanoutTopic = FanoutTopic { name: "seal", needs_root: false };
-/// How long a write waits for the cutover, and the pause between two attempts.
-const CUTOVER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Durably makes etcd unable to start on a node's data directory. It can be repeated.
@@ -107,7 +108,9 @@ impl Service {
         self.check_permission(&view, |_| Ok(())).await?;
         drop(view);
         let mut why = "another request is completing it".to_owned();
-        let completed = Runtime::timeout(CUTOVER_TIMEOUT, self.as_node().complete_cutover(&mut why)).await;
+        let timeout = FANOUT.cutover_timeout.get();
+        let completed = Runtime::timeout(timeout, self.as_node().complete_cutover(&mut why)).await;
+        FANOUT.cutover_timeout.record(completed.is_err());
         let late = || Error::NotReady(format!("the migration from etcd is not complete: {why}"));
         completed.map_err(|_| late())?.map_err(Error::before_write)
     }
@@ -151,6 +154,7 @@ impl Service {
         if quorums.iter().all(|voters| voters.is_empty() || 2 * sealed_of(voters) > voters.len()) {
             return Ok(());
         }
+        probe!("migration: too few voters have sealed their files for the cutover");
         Err(format!("most voters have not sealed etcd's files ({})", failures.join("; ")))
     }
 
@@ -182,6 +186,7 @@ impl Service {
     async fn seal(&self) -> io::Result<()> {
         let Some(seal) = self.cutover.seal.get().filter(|_| !self.is_sealed()) else { return Ok(()) };
         seal().await?;
+        probe!("migration: a node seals its files after the cutover", self.is_cut_over());
         if !self.cutover.is_sealed.swap(true, Ordering::AcqRel) {
             tracing::info!("sealed etcd's files in member/: etcd no longer starts on them");
         }

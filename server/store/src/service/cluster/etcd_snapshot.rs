@@ -10,11 +10,10 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::backup::BackupRecorder;
 use crate::service::{Error, Result, Service};
+use crate::tuning::CODEC;
 
 /// How many snapshots a node writes at a time. Each pins a view, and sorts with up to 48 MiB.
 pub(crate) const ETCD_SNAPSHOTS_MAX: usize = 4;
-/// Well below the default message limit of gRPC clients.
-const PIECE_BYTES_MAX: usize = 256 << 10;
 
 /// The pieces of a snapshot. Each is read from disk when it is requested.
 pub(crate) struct SnapshotPieces {
@@ -69,7 +68,7 @@ impl Iterator for SnapshotPieces {
                 Err(error) => return Some(Err(error)),
             }
         }
-        let bytes = self.ready.split_to(self.ready.len().min(PIECE_BYTES_MAX));
+        let bytes = self.ready.split_to(CODEC.snapshot_piece_bytes_max.limit(self.ready.len()));
         self.remaining_bytes -= bytes.len() as u64;
         Some(Ok(SnapshotPiece { bytes, remaining_bytes: self.remaining_bytes }))
     }

@@ -4,18 +4,16 @@
 //! While authentication is enabled, a query is signed like a command.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use quorate::inside::FanoutError;
+use openraft_rt::Instant;
+use quorate::inside::{FanoutError, Moment};
 use quorate::{Bytes, Consistency, NodeId};
 use quorate_kv::auth::{Caller, Permissions};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::service::Service;
-
-/// The timeout for each member. A hung member delays the query by this much.
-const FANOUT_TIMEOUT: Duration = Duration::from_secs(1);
+use crate::tuning::FANOUT;
 
 /// A kind of fanout query.
 #[derive(Clone, Copy)]
@@ -77,7 +75,10 @@ impl Service {
         query: impl Serialize,
     ) -> Vec<MemberResponse<A>> {
         let query = encode(&query).expect("a query has only string keys");
-        let responses = self.node.fanout_query(topic.name, self.signed(query), FANOUT_TIMEOUT).await;
+        let timeout = FANOUT.member_timeout.get();
+        let started = Moment::now();
+        let responses = self.node.fanout_query(topic.name, self.signed(query), timeout).await;
+        FANOUT.member_timeout.record(started.elapsed() >= timeout);
         let members = self.node.cluster().nodes;
         let results = responses.into_iter().map(|(id, response)| {
             let name = match members.iter().find(|member| member.id == id) {

@@ -12,11 +12,10 @@ use quorate::inside::{Moment, Runtime};
 use quorate_kv::auth::AuthCommand;
 
 use crate::service::{MemberTable, Result, Service};
+use crate::tuning::LOGIN;
 
 /// The shortest pause between two rounds of maintenance.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// A new leader loses the time that no command has recorded, so each election can extend a token by this much.
-const CLOCK_TICK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The reserved member slots that a round of maintenance found.
 struct OpenSlots {
@@ -45,7 +44,7 @@ impl Service {
                 drop(self.permissions(&view));
                 is_migrated = self.advance_cutover(view).await;
             }
-            let mut pause = CLOCK_TICK_INTERVAL;
+            let mut pause = LOGIN.clock_tick_interval.get();
             if self.node.leadership().current().is_local {
                 let slots = self.fill_slots().await;
                 let is_settled = slots.as_ref().is_ok_and(|slots| slots.reserved == 0);
@@ -56,7 +55,7 @@ impl Service {
                 logged = errors;
                 let is_counted = self.count_usage(Consistency::Stale).await.is_ok();
                 if self.auth_enabled_hint() {
-                    if last_tick.elapsed() >= CLOCK_TICK_INTERVAL {
+                    if LOGIN.clock_tick_interval.is_reached_by(last_tick.elapsed()) {
                         last_tick = Instant::now();
                         drop(self.write(AuthCommand::Nothing(()).into_command()).await);
                     }

@@ -1,7 +1,6 @@
 //! Each member's health report, and how the reports become [`ClusterFacts`].
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
 use quorate::inside::{FanoutError, Runtime};
@@ -14,12 +13,9 @@ use super::facts::{ClusterFacts, MemberFacts, OLDER_VERSION};
 use crate::service::Service;
 use crate::service::cluster::{FanoutTopic, MemberResponse};
 use crate::service::host::{CertValidity, VolumeSpace};
+use crate::tuning::FANOUT;
 
 pub(super) const TOPIC: FanoutTopic = FanoutTopic { name: "health", needs_root: false };
-/// How long a member waits for its read and its disk. Shorter than the fanout timeout.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(600);
-/// A member without a report is behind if the leader sees a larger lag: this many writes are never in flight.
-const LAG_ENTRIES_MAX: u64 = 10_000;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -46,10 +42,15 @@ impl Service {
     pub(super) async fn health_report(self) -> MemberReport {
         let store = self.clone();
         let probe = move || store.host().map(|host| (host.disk_space(), host.certificates()));
-        let found = Runtime::timeout(PROBE_TIMEOUT, Runtime::spawn_blocking(probe));
+        let timeout = FANOUT.health_probe_timeout.get();
+        let found = Runtime::timeout(timeout, Runtime::spawn_blocking(probe));
         let read = async {
-            let read = Runtime::timeout(PROBE_TIMEOUT, self.node.read(Consistency::Linearizable));
-            self.node.has_leader() && matches!(read.await, Ok(Ok(_)))
+            if !self.node.has_leader() {
+                return false;
+            }
+            let read = Runtime::timeout(timeout, self.node.read(Consistency::Linearizable)).await;
+            FANOUT.health_probe_timeout.record(read.is_err());
+            matches!(read, Ok(Ok(_)))
         };
         let (found, has_read) = futures_util::future::join(found, read).await;
         let (space, certificates) = found.ok().and_then(Result::ok).flatten().unwrap_or_default();
@@ -175,6 +176,10 @@ impl MemberReports {
             Some(Err(FanoutError::Rejected(why))) => (None, Some(why.clone())),
             _ => (None, None),
         };
+        let is_behind = match report {
+            Some(report) => !report.has_read,
+            None => lag_entries.is_some_and(|lag| FANOUT.lag_entries_max.is_exceeded_by(lag)),
+        };
         // Members announce their client addresses in ping responses.
         let known = cluster.nodes.iter().find(|known| known.id == id).unwrap_or(&member);
         MemberFacts {
@@ -187,7 +192,7 @@ impl MemberReports {
             certificates: report.map(|report| report.certificates.clone()).unwrap_or_default(),
             is_full: report.map_or_else(|| cluster.disk_full.contains(&id), |report| report.is_full),
             is_too_slow: cluster.too_slow.contains(&id),
-            is_behind: report.map_or(lag_entries > Some(LAG_ENTRIES_MAX), |report| !report.has_read),
+            is_behind,
             has_diverged: false,
             unreachable: self.why_unreachable(&member, cluster),
             unreachable_peers: report.iter().flat_map(|report| &report.misses).map(|id| NodeId(*id)).collect(),

@@ -12,6 +12,5 @@ mod txn;
 
 pub(crate) use self::history::HistoryStatus;
 pub(super) use self::page_counts::PageCounts;
-pub(super) use self::range::PINNED_VIEWS_MAX;
 pub(crate) use self::range::RangeOutput;
 pub(super) use self::scans::{ScanConsumer, ScanLimits};

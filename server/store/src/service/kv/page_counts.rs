@@ -5,11 +5,11 @@ use std::collections::VecDeque;
 use std::sync::Mutex;
 
 use quorate::inside::lock;
+use quorate_core::probe;
 use quorate_kv::RemainingCount;
 use quorate_kv::api::RangeRequest;
 
-/// How many lists are cached. A page of any other list is counted again.
-const LISTS_MAX: usize = 64;
+use crate::tuning::SCAN;
 
 #[derive(Default)]
 pub(crate) struct PageCounts(Mutex<VecDeque<RemainingCount>>);
@@ -20,6 +20,7 @@ impl PageCounts {
         let mut lists = lock(&self.0);
         let earlier = lists.iter().enumerate().filter(|(_, remaining)| remaining.applies_to(request));
         let (nearest, _) = earlier.max_by_key(|(_, remaining)| remaining.next_key())?;
+        probe!("range: a page takes the count of an earlier page");
         lists.remove(nearest)
     }
 
@@ -27,7 +28,9 @@ impl PageCounts {
     pub(super) fn insert(&self, remaining: Option<RemainingCount>) {
         if let Some(remaining) = remaining {
             let mut lists = lock(&self.0);
-            lists.truncate(LISTS_MAX - 1);
+            if SCAN.counted_lists_max.is_reached_by(lists.len()) {
+                lists.pop_back();
+            }
             lists.push_front(remaining);
         }
     }

@@ -11,8 +11,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::scans::ScanConsumer;
 use crate::service::memory::{PoolPressure, Reserved};
 use crate::service::{Error, Result, Service};
-
-pub(crate) const PINNED_VIEWS_MAX: usize = 2;
+use crate::tuning::SCAN;
 
 /// The response to a range request.
 pub(crate) enum RangeOutput {
@@ -31,7 +30,7 @@ pub(crate) enum RangeOutput {
 enum ChunkSource {
     /// A compaction may overtake the range's revision.
     Newest(Consistency),
-    /// The first chunk's view. It pins layers of the store in memory, so only [a few](PINNED_VIEWS_MAX) are allowed.
+    /// The first chunk's view. It pins layers of the store in memory, so only a few are allowed.
     Pinned(Box<View>, OwnedSemaphorePermit),
 }
 
@@ -102,6 +101,7 @@ impl Service {
                 let encode =
                     |chunk: RangeResponse| RangeResponse { kvs: chunk.kvs, ..RangeResponse::default() }.encode_to_vec();
                 let pin = self.pinned_views.clone().try_acquire_owned();
+                SCAN.pinned_views_max.record(pin.is_err());
                 let source =
                     pin.map_or(ChunkSource::Newest(Consistency::Stale), |pin| ChunkSource::Pinned(Box::new(view), pin));
                 let chunks = self.clone().chunks(keys, key_range, source, encode).map_ok(Bytes::from_owner);

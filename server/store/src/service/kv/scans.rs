@@ -21,9 +21,9 @@ use quorate_kv::Reserve;
 use crate::service::limiter::WorkLimiter;
 use crate::service::memory::{MemoryPool, PoolPressure, Reservation, Reserved};
 use crate::service::{Error, RequestPhase, Result, Service};
+use crate::tuning::{REJECTION, SCAN};
 
-/// How long a large read waits for memory, and how long the large response to a write does.
-const MEMORY_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the large response to a write waits for memory.
 const WRITE_MEMORY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A read's result without its type, so that the attempts are compiled once and not for every read.
@@ -43,8 +43,8 @@ pub(crate) struct ScanLimits {
 impl ScanLimits {
     pub(crate) fn new(memory_bytes: usize) -> Self {
         Self {
-            short: WorkLimiter::new(8),
-            long: WorkLimiter::new(4),
+            short: WorkLimiter::tuned(SCAN.short_threads_max),
+            long: WorkLimiter::tuned(SCAN.long_threads_max),
             full: WorkLimiter::new(1),
             memory: MemoryPool::new(memory_bytes),
         }
@@ -170,7 +170,8 @@ impl Service {
                 return Err(Error::ResponseTooLarge { bytes_max: pool.bytes() / 5 * 2 });
             }
             let reserved = pool.reserve(next_reservation(needed.max(least), pool.bytes()));
-            let reserved = Runtime::timeout(MEMORY_TIMEOUT, reserved).await;
+            let reserved = Runtime::timeout(REJECTION.read_memory_timeout.get(), reserved).await;
+            REJECTION.read_memory_timeout.record(reserved.is_err());
             memory = reserved.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
         }
     }

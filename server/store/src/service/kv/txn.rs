@@ -4,16 +4,14 @@
 use std::sync::Arc;
 
 use quorate::{Bytes, Consistency, Reason, StateRef, Work};
+use quorate_core::probe;
 use quorate_kv::api::{Request, RequestOp, TxnRequest, TxnResponse};
 use quorate_kv::{KvCommand, KvError, KvOutcome, Reserve};
 
 use super::scans::ScanConsumer;
 use crate::service::memory::Reserved;
 use crate::service::{Error, Executed, Idempotency, Result, Service};
-
-/// A scan also skips the storage engine's tombstones since its last commit. They differ between replicas, so only the
-/// node can count them: it allows this multiple of the budget's rows.
-const TOMBSTONE_FACTOR: u64 = 10;
+use crate::tuning::REJECTION;
 
 /// How a transaction reads: [`quorate_kv::read_txn_within`], or with a further limit.
 type TxnReadFn = fn(&dyn StateRef, &TxnRequest, Reserve<'_>) -> Result<TxnResponse, KvError>;
@@ -87,6 +85,7 @@ impl Service {
         let is_heavy = match self.is_heavy(&request, idempotency, Consistency::Stale).await {
             // Limits, keys or permissions may have changed at another node a moment ago.
             Err(Error::Kv(KvError::TooManyOps | KvError::TooMuchWork) | Error::Permission(_)) => {
+                probe!("txn: a node measures a transaction again in the newest state");
                 self.is_heavy(&request, idempotency, Consistency::Linearizable).await
             }
             is_heavy => is_heavy,
@@ -111,8 +110,10 @@ impl Service {
             }
         };
         let work_max = view.query(|state| quorate_kv::usage(state).settings.unwrap_or_default().work_max)?;
-        let removed_max = work_max.rows.saturating_mul(TOMBSTONE_FACTOR);
-        if let Some((work, is_long)) = self.query_within(size, removed_max, &view, measure).await? {
+        let removed_max = work_max.rows.saturating_mul(REJECTION.tombstones_percent.get()) / 100;
+        let measured = self.query_within(size, removed_max, &view, measure).await?;
+        REJECTION.tombstones_percent.record(measured.is_none());
+        if let Some((work, is_long)) = measured {
             return Ok(work?.exceeds(self.options.budgets.batch()) || is_long);
         }
         // An idle node would not commit, and would reject every retry.

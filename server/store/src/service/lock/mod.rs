@@ -13,7 +13,7 @@ use futures_channel::oneshot;
 use openraft_rt::{AsyncRuntime, Instant, Select2, Select3};
 use quorate::inside::{Moment, Runtime};
 use quorate::{Bytes, Consistency, Reason};
-use quorate_core::StateRef;
+use quorate_core::{StateRef, probe};
 use quorate_kv::KvError;
 use quorate_kv::api::{Compare, CompareTarget, KeyValue, Operand, PutRequest, Request, TxnResponse};
 
@@ -22,13 +22,11 @@ use self::queue::{first_key_range, range_results, txn};
 use self::state::LockState;
 use super::uncancellable::uncancellable;
 use super::{Error, Idempotency, Result, Service};
+use crate::tuning::LOCK;
 
-/// How long a disconnected client's entry is kept, if the client can retry.
-const RETRY_GRACE: Duration = Duration::from_secs(3);
 /// How often a lease is renewed per TTL.
 pub(crate) const RENEWALS_PER_TTL: u32 = 3;
-/// The retries for removing an entry. A lease that its client keeps renewing would otherwise keep it forever.
-const DEQUEUE_ATTEMPTS: u32 = 30;
+/// The pause between two attempts to remove an entry.
 const DEQUEUE_BACKOFF: Duration = Duration::from_secs(1);
 
 /// A queue key appends a slash, a sign and 16 digits to the name.
@@ -140,7 +138,7 @@ async fn serve(
     match outcome {
         Some(Ok(failed @ (LockOutcome::TimedOut(_) | LockOutcome::Lost))) => {
             match waiter.dequeue(matches!(failed, LockOutcome::Lost)).await {
-                Ok(()) => return drop(client.send(Ok(failed))),
+                Ok(_) => return drop(client.send(Ok(failed))),
                 Err(error) => drop(client.send(Err(error.after_write()))),
             }
         }
@@ -152,14 +150,11 @@ async fn serve(
         None => {}
     }
     if request_id.is_some() {
-        Runtime::sleep(RETRY_GRACE).await;
-    }
-    for _ in 0..DEQUEUE_ATTEMPTS {
-        match waiter.dequeue(false).await {
-            Ok(()) | Err(Error::NotApplied(Reason::Stopping) | Error::Permission(_)) => return,
-            Err(_) => {}
-        }
-        Runtime::sleep(DEQUEUE_BACKOFF).await;
+        Runtime::sleep(LOCK.retry_grace.get()).await;
+        let is_removed = waiter.abandon().await;
+        LOCK.retry_grace.record(is_removed);
+    } else {
+        waiter.abandon().await;
     }
 }
 
@@ -217,6 +212,7 @@ impl<'a> LockWaiter<'a> {
         let enter =
             txn(lock_key.exists(), vec![lock_key.put(holder.clone()), lock_key.get()], vec![again, lock_key.get()]);
         let entered = store.txn(enter).await;
+        probe!("lock: the write of an entry has an unknown outcome", matches!(entered, Err(Error::Unknown(_))));
         let is_unused = match &entered {
             Ok(entered) => !entered.succeeded,
             // A retry may have taken over the entry.
@@ -229,6 +225,7 @@ impl<'a> LockWaiter<'a> {
         }
         let entered = entered?;
         let may_dequeue = entered.succeeded;
+        probe!("lock: a retry takes over an entry and its lease", owns_lease && !entered.succeeded);
         let (_, [own]) = range_results(entered);
         let own = own.ok_or_else(Error::unexpected_response)?;
         let lock_key = LockKey { revision: own.create_revision, lease: own.lease, ..lock_key };
@@ -252,6 +249,7 @@ impl<'a> LockWaiter<'a> {
                 return Ok(if self.confirm(&own, is_fresh).await? {
                     LockOutcome::Acquired { lock_key: self.lock_key.clone(), ttl_s: self.ttl_s, is_retry }
                 } else {
+                    probe!("lock: an entry is lost just after it became the first");
                     LockOutcome::Lost
                 });
             };
@@ -272,6 +270,7 @@ impl<'a> LockWaiter<'a> {
         let store = self.store;
         let lock_key = &self.lock_key;
         if own.mod_revision != self.written {
+            probe!("lock: a winner writes an entry that another request has written since");
             self.may_dequeue = false;
             if !store.txn(txn(lock_key.exists(), vec![lock_key.put(self.holder.clone())], vec![])).await?.succeeded {
                 return Ok(false);
@@ -283,8 +282,25 @@ impl<'a> LockWaiter<'a> {
         Ok(true)
     }
 
-    /// If this fails, or the client has lost its permission, the key stays until its lease ends.
-    async fn dequeue(&self, is_lost: bool) -> Result<()> {
+    /// Retries [`dequeue`](Self::dequeue) for a client that has left. Returns whether that removed the entry.
+    async fn abandon(&self) -> bool {
+        for _ in 0..LOCK.dequeue_attempts.get() {
+            match self.dequeue(false).await {
+                Ok(is_removed) => {
+                    LOCK.dequeue_attempts.record(false);
+                    return is_removed;
+                }
+                Err(Error::NotApplied(Reason::Stopping) | Error::Permission(_)) => return false,
+                Err(_) => Runtime::sleep(DEQUEUE_BACKOFF).await,
+            }
+        }
+        LOCK.dequeue_attempts.record(true);
+        false
+    }
+
+    /// Returns whether the entry was lost or is now removed. If this fails, or the client has lost its permission, the
+    /// key stays until its lease ends.
+    async fn dequeue(&self, is_lost: bool) -> Result<bool> {
         let leave = txn(
             Compare {
                 target: CompareTarget::Mod.into(),
@@ -300,6 +316,6 @@ impl<'a> LockWaiter<'a> {
         if is_gone && self.owns_lease {
             drop(store.revoke(self.lock_key.lease, Idempotency::NONE).await);
         }
-        Ok(())
+        Ok(is_gone)
     }
 }

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
 use quorate::{Bytes, Reason};
+use quorate_core::probe;
 use quorate_kv::api::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, Event, KeyValue, Operand, PutRequest, RangeRequest,
     Request, Response, ResponseHeader, SortOrder, SortTarget, TxnRequest, TxnResponse,
@@ -47,6 +48,7 @@ impl Service {
         let own = own.ok_or_else(Error::unexpected_response)?;
         lock_key.revision = own.create_revision;
         if own.value != value {
+            probe!("election: a campaign finds its entry with another value");
             self.proclaim(&lock_key, value).await?;
         }
         if first.is_some_and(|first| first.key == lock_key.key) {
@@ -174,6 +176,7 @@ impl ElectionObserver {
                 Ok((header, Some(holder))) => return Ok((header, self.holder.insert(holder).clone())),
                 Ok((_, None)) => self.holder = None,
                 Err(Error::Kv(KvError::Compacted)) => {
+                    probe!("election: a compaction overtakes an observer");
                     self.watch = None;
                     self.events = VecDeque::new();
                 }

@@ -2,12 +2,11 @@
 
 use quorate::Bytes;
 use quorate_core::StateRef;
+use quorate_core::probe;
 use quorate_kv::api::KeyValue;
 use quorate_kv::{KEY_BYTES_MAX, Listing};
 
-/// The size of one page of the scan.
-const PAGE_ITEMS_MAX: usize = 64;
-const PAGE_BYTES_MAX: usize = 64 << 10;
+use crate::tuning::LOCK;
 
 /// The queue of a lock at one revision.
 #[derive(Default)]
@@ -46,14 +45,18 @@ impl LockState {
 fn each_lock_key(state: &dyn StateRef, prefix: &[u8], mut each: impl FnMut(KeyValue)) {
     let is_number = |rest: &[u8]| rest.strip_prefix(b"-").unwrap_or(rest).iter().all(u8::is_ascii_hexdigit);
     let prefix = Bytes::copy_from_slice(prefix);
-    let mut listing =
-        Listing { prefix: prefix.clone(), items_max: PAGE_ITEMS_MAX, bytes_max: PAGE_BYTES_MAX, ..Listing::default() };
+    let items_max = LOCK.page_items_max.get();
+    let bytes_max = LOCK.page_bytes_max.get();
+    let mut listing = Listing { prefix: prefix.clone(), items_max, bytes_max, ..Listing::default() };
     while let Ok(page) = listing.page(state) {
+        let is_full = LOCK.page_items_max.is_reached_by(page.kvs.len());
+        LOCK.page_bytes_max.record(page.next.is_some() && !is_full);
         for kv in page.kvs.into_iter().filter(|kv| kv.lease != 0 && is_number(&kv.key[prefix.len()..])) {
             each(kv);
         }
         let Some(mut last) = page.next.map(Vec::from) else { return };
         if let Some(slash) = last[prefix.len()..].iter().position(|byte| *byte == b'/') {
+            probe!("lock: a page of a queue ends in the keys of a longer name");
             // Skip to the greatest key below that longer name.
             last.truncate(prefix.len() + slash + 1);
             last.resize(KEY_BYTES_MAX, u8::MAX);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate::{Bytes, MeteredState, StateRef, Work};
+use quorate_core::probe;
 use quorate_kv::api::Event;
 use quorate_kv::{KvError, Reserve, Revision, UnreadEvent};
 
@@ -102,6 +103,7 @@ impl EventBatch {
             return false;
         }
         if whole > 0 {
+            probe!("watch: a response drops the events of an incomplete revision");
             self.events.truncate(whole);
             self.next.sub = 0;
         }

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::PoisonError;
 
 use quorate::Work;
+use quorate_core::probe;
 use quorate_kv::Revision;
 use quorate_kv::api::Event;
 
@@ -11,6 +12,7 @@ use super::batch::{EventBatch, size};
 use super::mailbox::ChangeRun;
 use super::subscription::WatchSpec;
 use crate::sync::RwLock;
+use crate::tuning::WATCH;
 
 pub(super) type CachedEvent = (Revision, Event);
 
@@ -41,6 +43,7 @@ impl EventCache {
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
         state.bytes += events.iter().map(|(_, event)| size(event)).sum::<usize>();
         state.events.extend(events);
+        WATCH.cache_bytes_max.record(state.bytes > self.bytes_max);
         while state.bytes > self.bytes_max
             && let Some((at, oldest)) = state.events.pop_front()
         {
@@ -56,6 +59,9 @@ impl EventCache {
     /// `None` unless all of the runs are cached.
     pub(super) fn read(&self, watcher: &WatchSpec, runs: &[ChangeRun], limit: Work) -> Option<EventBatch> {
         let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
+        if let Some(run) = runs.first().filter(|run| run.is_cached) {
+            state.probe_eviction(run.first);
+        }
         if runs.iter().any(|run| !run.is_cached || run.first < state.start) {
             return None;
         }
@@ -67,6 +73,7 @@ impl EventCache {
         });
         for (at, event) in events {
             if used.exceeds(limit) {
+                probe!("watch: a read of the cache reaches its limit");
                 batch.truncate_at(*at);
                 break;
             }
@@ -81,5 +88,15 @@ impl EventCache {
             }
         }
         Some(batch)
+    }
+}
+
+impl EventCacheState {
+    /// Records how a watcher's next event lies to the boundary of the cache.
+    fn probe_eviction(&self, next: Revision) {
+        probe!("watch: a watcher needs exactly the event that was evicted last", next.next() == self.start);
+        let Some((oldest, _)) = self.events.front().filter(|_| self.start != Revision::default()) else { return };
+        probe!("watch: a watcher needs exactly the oldest event that eviction has left", next == *oldest);
+        probe!("watch: a watcher needs a revision that is partly evicted", next < *oldest && next.main == oldest.main);
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
 use quorate::{Consistency, MeteredState, StateRef, View, Work};
+use quorate_core::probe;
 use quorate_kv::Revision;
 
 use super::mailbox::ChangeRun;
@@ -50,6 +51,7 @@ impl Service {
         let starts = arrived.is_none();
         arrived.get_or_insert_default().push((subscription, revisions));
         drop(arrived);
+        probe!("watch: a watcher arrives while the catch-up task runs", !starts);
         if starts {
             drop(Runtime::spawn(run(self.clone())));
         }
@@ -122,6 +124,7 @@ impl CatchUpScan {
         }
         for (subscription, revisions) in arrived {
             if (Revision { main: *revisions.start(), sub: 0 }) < self.matcher.position() {
+                probe!("watch: a watcher waits for the next catch-up scan");
                 self.waiting.push((subscription, revisions));
             } else {
                 self.ends.insert((*revisions.end(), subscription.key));

@@ -1,20 +1,18 @@
 //! A single watcher that yields one event at a time, with a cursor for resuming at any node. Used by the REST API.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant, Select2};
 use quorate::inside::{Moment, Runtime};
 use quorate::{Consistency, Reason};
+use quorate_core::probe;
 use quorate_kv::api::Event;
 use quorate_kv::{KeyRange, KvError};
 
 use super::batch::revision_of;
 use super::{EventFilter, WatchSpec, WatchStream, WatchSync, WatchUpdate, WatchWakeup};
 use crate::service::{Error, Result, Service};
-
-/// A client gets a message at least this often, so that it can tell an idle store from a dead connection.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
+use crate::tuning::WATCH;
 
 /// A client's position in the events of its keys. The events of a revision have the same order on all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,17 +87,21 @@ impl EventFeed {
 
     /// Waits until an event is available, or a progress notification is due.
     pub(crate) async fn wait(&mut self) -> Result<()> {
-        let until = Moment::now() + PROGRESS_INTERVAL;
+        let until = Moment::now() + WATCH.feed_progress_interval.get();
         while !self.has_event() {
             // An idle watcher must not retain the memory of a large batch.
             self.events.shrink_to(4);
             match Runtime::select2(Runtime::sleep_until(until), self.watch.wait(true)).await {
-                Select2::First(()) => return self.update_progress().await,
+                Select2::First(()) => {
+                    WATCH.feed_progress_interval.record(true);
+                    return self.update_progress().await;
+                }
                 Select2::Second(WatchWakeup::Events) => self.read().await?,
                 Select2::Second(WatchWakeup::NoLeader) => return Err(Error::NotApplied(Reason::NoLeader)),
                 Select2::Second(WatchWakeup::Stopped) => return Err(Error::NotApplied(Reason::Stopping)),
             }
         }
+        WATCH.feed_progress_interval.record(false);
         Ok(())
     }
 
@@ -120,6 +122,7 @@ impl EventFeed {
         }
         let FeedCursor { revision, events: seen } = self.seen;
         let seen = self.events.iter().take(seen).take_while(|event| revision_of(event) == revision + 1).count();
+        probe!("watch: a feed resumes within a revision", seen > 0);
         self.events.drain(..seen);
         self.seen.events -= seen;
         Ok(())

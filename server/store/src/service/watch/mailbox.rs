@@ -4,14 +4,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::task::Waker;
 
+use quorate_core::probe;
 use quorate_kv::Revision;
 
 use crate::service::memory::Reservation;
 use crate::sync::{Mutex, MutexGuard, lock};
-
-/// The most runs per watcher, and how many the charge for a watcher covers. Without capacity, the last run grows.
-const RUNS_MAX: usize = 4_096;
-const RUNS_FREE: usize = 4;
+use crate::tuning::WATCH;
 
 /// Consecutive changes in the history that contain events for a watcher. It has no events between two runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +62,7 @@ pub(super) struct Mailbox(Mutex<MailboxState>);
 /// Every method keeps the other fields consistent with `slots`:
 /// - A watcher whose `queue` has runs is either in `ready` or in `parked`, never in both.
 /// - `resuming` counts the slots that have a `deferred` queue.
-/// - `runs` counts the runs of all queues. `memory` is reserved for those beyond [`RUNS_FREE`] per watcher.
+/// - `runs` counts the runs of all queues. `memory` is reserved for those beyond `WATCH.free_runs` per watcher.
 struct MailboxState {
     slots: BTreeMap<u64, WatcherSlot>,
     /// The watchers that have runs to consume.
@@ -146,12 +144,14 @@ impl Mailbox {
     pub(super) fn deliver(&self, serial: u64, runs: impl Iterator<Item = ChangeRun>, up_to: u64, is_catch_up: bool) {
         let mut guard = lock(&self.0);
         let state = &mut *guard;
-        let free = RUNS_FREE * state.slots.len();
+        let free = WATCH.free_runs.get() * state.slots.len();
         let Some(slot) = state.slots.get_mut(&serial) else { return };
         let queue = slot.deferred.as_mut().filter(|_| !is_catch_up).unwrap_or(&mut slot.queue);
         for run in runs {
+            let charged = (state.runs + 1).saturating_sub(free);
+            WATCH.free_runs.record(charged > 0);
             let has_capacity =
-                queue.runs.len() < RUNS_MAX && state.memory.try_grow(bytes_of((state.runs + 1).saturating_sub(free)));
+                !WATCH.watcher_runs_max.is_reached_by(queue.runs.len()) && state.memory.try_grow(bytes_of(charged));
             match queue.runs.back_mut().filter(|_| !has_capacity) {
                 Some(last) => last.extend(run),
                 None => {
@@ -172,6 +172,7 @@ impl Mailbox {
         let state = &mut *guard;
         let Some(slot) = state.slots.get_mut(&serial) else { return };
         let Some(mut deferred) = slot.deferred.take() else { return };
+        probe!("watch: new events arrive during a catch-up", !deferred.runs.is_empty());
         slot.queue.runs.append(&mut deferred.runs);
         slot.queue.up_to = up_to.max(deferred.up_to);
         if !slot.queue.runs.is_empty() && !state.parked.contains(&serial) {
@@ -237,7 +238,7 @@ impl Mailbox {
                 run.first.main - 1
             }
             None => {
-                queue.runs.shrink_to(RUNS_FREE);
+                queue.runs.shrink_to(WATCH.free_runs.get());
                 state.ready.remove(&serial);
                 queue.up_to
             }
@@ -265,7 +266,7 @@ impl Mailbox {
 impl MailboxState {
     fn release(&mut self, runs: usize) {
         self.runs -= runs;
-        self.memory.shrink(bytes_of(self.runs.saturating_sub(RUNS_FREE * self.slots.len())));
+        self.memory.shrink(bytes_of(self.runs.saturating_sub(WATCH.free_runs.get() * self.slots.len())));
     }
 }
 

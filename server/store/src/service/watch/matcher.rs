@@ -10,6 +10,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use quorate::{MeteredState, StateRef, Work};
+use quorate_core::probe;
 use quorate_kv::api::EventType;
 use quorate_kv::{KeyRange, PendingDelete, Revision, UnreadEvent};
 
@@ -17,11 +18,8 @@ use super::cache::CachedEvent;
 use super::index::WatcherIndex;
 use super::mailbox::ChangeRun;
 use super::subscription::{EventFilter, Subscription, WatcherKey};
+use crate::tuning::WATCH;
 
-/// A run spans gaps of up to this many changes that do not match its group.
-const GAP_MAX: u64 = 8;
-/// The most runs that a group gets in one revision. Beyond that, the last run grows.
-const RUNS_MAX: usize = 64;
 /// Recording a change for this many groups takes about as long as reading a row.
 const MATCHES_PER_ROW: u64 = 4;
 
@@ -91,6 +89,7 @@ impl Matcher {
         let group = self.groups.entry(name).or_insert(new);
         let missed = (start < self.position).then(|| ChangeRun::between(start.main, self.position));
         if missed.is_some() {
+            probe!("watch: the matcher has passed the start of a new watcher");
             group.touch(name, &mut self.touched);
         }
         let first = start.max(self.position);
@@ -165,6 +164,7 @@ impl Matcher {
                 for delete in passed {
                     self.record_pending(&metered, &delete);
                 }
+                probe!("watch: a step of the matcher ends within a revision", next.sub > 0);
                 self.position = next;
             }
             Err(_) => self.skip_compacted(quorate_kv::compacted(state)),
@@ -217,6 +217,7 @@ impl Matcher {
 
     /// Compaction overtook the matcher. Watchers get a run in the compacted range, and fail when they read it.
     fn skip_compacted(&mut self, oldest: u64) {
+        probe!("watch: a compaction overtakes the matcher");
         let next = Revision { main: oldest, sub: 0 };
         let gone = ChangeRun { first: self.position, ..ChangeRun::between(0, next) };
         for (name, group) in &mut self.groups {
@@ -239,8 +240,8 @@ impl WatcherGroup {
     }
 
     fn record(&mut self, run: ChangeRun, change: u64) {
-        let extends =
-            change - std::mem::replace(&mut self.last_change, change) <= GAP_MAX || self.runs.len() >= RUNS_MAX;
+        let gap = change - std::mem::replace(&mut self.last_change, change);
+        let extends = !WATCH.run_gap_max.is_exceeded_by(gap) || WATCH.group_runs_max.is_reached_by(self.runs.len());
         match self.runs.last_mut().filter(|last| extends || run.first <= last.last) {
             Some(last) => last.extend(run),
             None => self.runs.push(run),

@@ -31,6 +31,7 @@ use std::task::Poll;
 
 use quorate::inside::Runtime;
 use quorate::{Consistency, Reason, StateRef, View, Work};
+use quorate_core::probe;
 use quorate_kv::Reserve;
 use quorate_kv::api::{Event, ResponseHeader};
 
@@ -45,9 +46,7 @@ use self::subscription::{Subscription, WatcherKey};
 use super::kv::ScanConsumer;
 use super::memory::{Reservation, Reserved};
 use super::{Error, Result, Service, ServiceError};
-
-/// How many watchers a client gets even if the watcher pool is exhausted: the charge for its stream covers them.
-const WATCHERS_FREE: usize = 2;
+use crate::tuning::WATCH;
 
 /// A message for a client.
 #[derive(Debug)]
@@ -189,6 +188,8 @@ impl WatchStream {
             Ok(Some(Vec::new()))
         };
         let starts_compacted = resumes && from == view.query(|state| quorate_kv::compacted(state))?;
+        probe!("watch: a watcher starts exactly at the compacted revision", starts_compacted && history.is_ok());
+        probe!("watch: a watcher starts just before the history", history.as_ref().err() == Some(&(from + 1)));
         // As in etcd, a rejected watcher consumes no id.
         let id = id.unwrap_or_else(|| self.new_id());
         self.last.serial += 1;
@@ -219,7 +220,7 @@ impl WatchStream {
     fn reserve(&self, bytes: usize) -> Result<Reservation, ServiceError> {
         let pool = &self.store.hub.watchers_memory;
         let mut memory = pool.empty();
-        let is_free = self.watchers.len() + self.canceled.len() < WATCHERS_FREE;
+        let is_free = !WATCH.free_watchers.is_reached_by(self.watchers.len() + self.canceled.len());
         let fits = is_free || (self.bytes < pool.free_bytes() && memory.try_grow(bytes));
         fits.then_some(memory).ok_or(ServiceError::TooManyWatchers)
     }
@@ -307,7 +308,9 @@ impl WatchStream {
         // After the events are taken: they may be newer than the permission change.
         if self.store.hub.auth_revision() > self.auth_revision {
             self.check_permissions().await?;
-            update.take_if(|it| matches!(it, WatchUpdate::Events { id, .. } if !self.watchers.contains_key(id)));
+            let denied =
+                update.take_if(|it| matches!(it, WatchUpdate::Events { id, .. } if !self.watchers.contains_key(id)));
+            probe!("watch: a revoked permission discards events that were read", denied.is_some());
         }
         Ok(update)
     }
@@ -325,12 +328,14 @@ impl WatchStream {
             Err(error) => return Err(error),
         };
         if let Some(revision) = batch.value.waits_for {
+            probe!("watch: a watcher waits for the sweep of a delete");
             self.store.hub.park(&subscription, revision);
             return Ok(None);
         }
         let serial = subscription.key.serial;
         let is_fragment = fragment_of.is_some() && batch.value.is_truncated;
         let up_to = self.mailbox.consume(serial, batch.value.next);
+        probe!("watch: a revision is read in fragments", is_fragment);
         self.unfinished = fragment_of.filter(|_| is_fragment).map(|revision| (serial, revision));
         // The last fragment of a revision is sent even if it is empty.
         if batch.value.events.is_empty() && (is_fragment || fragment_of.is_none()) {
@@ -362,6 +367,7 @@ impl WatchStream {
         let revision = batch.value.trim_to_revision().then_some(batch.value.next.main);
         match revision {
             Some(revision) if !subscription.watcher.takes_fragments => {
+                probe!("watch: a revision beyond the limit of a batch is read whole");
                 drop(batch);
                 Ok((self.read_runs(subscription, until(runs, revision), None).await?, None))
             }

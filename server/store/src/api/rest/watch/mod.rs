@@ -19,10 +19,7 @@ use super::query::QueryParams;
 use crate::api::problem::Problem;
 use crate::api::watch_format::WatchFormat;
 use crate::service::{EventFeed, FeedCursor};
-
-/// A response chunk ends with the event that exceeds this size. The server accounts memory per chunk, so a chunk must
-/// hold all that a feed usually reads at once.
-const CHUNK_BYTES_MAX: usize = 2 << 20;
+use crate::tuning::WATCH;
 
 pub(crate) async fn get(State(api): State<RestApi>, uri: Uri, headers: HeaderMap) -> RestResult {
     let query = QueryParams::parse(&uri, &["key", "prefix", "from_revision", "prev"])?;
@@ -50,7 +47,7 @@ pub(crate) async fn get(State(api): State<RestApi>, uri: Uri, headers: HeaderMap
 /// The available events, or else a progress message.
 fn next_chunk(feed: &mut EventFeed, format: WatchFormat) -> Vec<u8> {
     let mut out = Vec::new();
-    while out.len() < CHUNK_BYTES_MAX
+    while !WATCH.feed_chunk_bytes.is_reached_by(out.len())
         && let Some(event) = feed.take()
     {
         if let Some(message) = WatchMessage::of(&event, feed.position()) {

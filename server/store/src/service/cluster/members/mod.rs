@@ -10,9 +10,7 @@ use rand::Rng;
 
 pub(crate) use self::table::{MemberInfo, MemberTable};
 use crate::service::{Error, Idempotency, Result, Service, ServiceError};
-
-/// How often a change of the member registry is attempted under contention.
-const ATTEMPTS_MAX: usize = 16;
+use crate::tuning::REJECTION;
 
 impl MemberTable {
     pub(crate) fn of(view: &View) -> Result<Self> {
@@ -58,7 +56,7 @@ impl Service {
         &self,
         change: impl Fn(&mut MemberTable) -> Result<T, ServiceError>,
     ) -> Result<T> {
-        for _ in 0..ATTEMPTS_MAX {
+        for _ in 0..REJECTION.registry_attempts_max.get() {
             let mut table = self.member_table_as_root().await?;
             let before = table.registry.clone();
             table.reconcile();
@@ -71,11 +69,13 @@ impl Service {
                 Err(Error::Kv(KvError::Outdated)) => {}
                 Err(error) => return Err(error),
                 Ok(_) => {
+                    REJECTION.registry_attempts_max.record(false);
                     self.catch_up().await;
                     return Ok(result);
                 }
             }
         }
+        REJECTION.registry_attempts_max.record(true);
         Err(KvError::Outdated.into())
     }
 

@@ -13,6 +13,7 @@ use futures_channel::oneshot;
 use openraft_rt::{AsyncRuntime, Instant, Select3};
 use quorate::inside::{Moment, Runtime};
 use quorate::{Consistency, ReadError, StateRef, View, Work};
+use quorate_core::probe;
 use quorate_kv::auth::AuthStatus;
 
 use super::cache::EventCache;
@@ -23,14 +24,10 @@ use super::subscription::{Subscription, WatcherKey};
 use crate::service::Service;
 use crate::service::memory::MemoryPool;
 use crate::sync::{AtomicBool, AtomicU64, AtomicUsize, Mutex, MutexGuard, lock};
+use crate::tuning::WATCH;
 
-const CACHE_BYTES_MAX: usize = 16 << 20;
-/// The most views that the task holds while it is behind. Each can pin layers of the store in memory.
-const VIEWS_MAX: usize = 4;
 /// While nothing is applied, the task checks for a leader at this interval.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// After this many checks without a leader, clients are notified.
-const LEADERLESS_MAX: u32 = 3;
 
 pub(crate) struct WatchHub {
     state: Mutex<HubState>,
@@ -82,7 +79,7 @@ pub(crate) struct WatchStats {
 
 impl WatchHub {
     pub(crate) fn new(memory_bytes: usize) -> Self {
-        let cache_bytes = (memory_bytes / 4).min(CACHE_BYTES_MAX);
+        let cache_bytes = (memory_bytes / 4).min(WATCH.cache_bytes_max.get());
         let runs_bytes = memory_bytes / 16;
         Self {
             state: Mutex::default(),
@@ -145,6 +142,7 @@ impl WatchHub {
     /// Backpressure: waits if more commands are queued than the task handles in a step, so clients cannot outrun it.
     pub(super) async fn wait_for_capacity(&self, step: Work) {
         if lock(&self.state).commands.len() as u64 > step.rows {
+            probe!("watch: a new watcher waits for the commands of the hub");
             self.sync(0).await;
         }
     }
@@ -254,8 +252,8 @@ async fn run(store: Service) {
         };
         leaderless = if has_leader { 0 } else { leaderless + 1 };
         poll_at = Moment::now() + LEADER_POLL_INTERVAL;
-        hub.is_leaderless.store(leaderless >= LEADERLESS_MAX, SeqCst);
-        if leaderless == LEADERLESS_MAX {
+        hub.is_leaderless.store(WATCH.leaderless_checks_max.is_reached_by(leaderless), SeqCst);
+        if leaderless == WATCH.leaderless_checks_max.get() {
             hub.notify_all();
         }
     }
@@ -317,7 +315,8 @@ impl Dispatcher {
 
     fn view_to_read(&mut self, newest: View) -> Result<View, ReadError> {
         let compacted = |view: &View| view.query(|state| quorate_kv::compacted(state));
-        if self.views.len() >= VIEWS_MAX || self.views.back().map(compacted).transpose()? == Some(compacted(&newest)?) {
+        let is_full = WATCH.views_max.is_reached_by(self.views.len());
+        if is_full || self.views.back().map(compacted).transpose()? == Some(compacted(&newest)?) {
             self.views.pop_back();
         }
         self.views.push_back(newest);
