@@ -71,10 +71,10 @@ impl Preset {
         let mut plan = RunPlan::draw(seed);
         let drawn = if self == Self::Mixed { Features::draw(&plan) } else { Features::of_version(&plan) };
         plan.workload.api = format!("{}{drawn}", name_of(&self));
+        plan.knobs = knobs::draw(&plan);
         if let Ok(features) = features_of(&plan) {
             tasks::adapt(&mut plan, &features);
         }
-        plan.knobs = knobs::draw(&plan);
         plan
     }
 
