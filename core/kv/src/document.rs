@@ -125,7 +125,7 @@ fn too_deep(json: &[u8]) -> Option<NotJson> {
     // The fast path for nearly every document: counting is vectorized.
     let containers = json.iter().filter(opens).count();
     if containers <= DEPTH_MAX {
-        probe!("limits: a document has as many containers as the maximum depth", containers == DEPTH_MAX);
+        probe!("limit: a document has as many containers as the maximum depth", containers == DEPTH_MAX);
         return None;
     }
     let mut depth = 0;
@@ -142,7 +142,7 @@ fn too_deep(json: &[u8]) -> Option<NotJson> {
         }
         depth > DEPTH_MAX
     })?;
-    probe!("limits: a document nests above the maximum depth");
+    probe!("limit: a document nests above the maximum depth");
     let line_begin = json[..at].iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
     Some(NotJson {
         reason: format!("arrays and objects nest deeper than {DEPTH_MAX} levels"),

@@ -98,15 +98,15 @@ impl TxnRequest {
     fn check_ops(&self, ops_max: usize, nested_max: usize) -> KvResult<()> {
         let ops = self.compare.len().max(self.success.len()).max(self.failure.len());
         let left = ops_max.checked_sub(ops).ok_or(KvError::TooManyOps)?;
-        probe!("limits: a transaction has the most operations", left == 0);
-        probe!("limits: transactions nest to the maximum depth", nested_max == 0);
+        probe!("limit: a transaction has the most operations", left == 0);
+        probe!("limit: transactions nest to the maximum depth", nested_max == 0);
         self.compare.iter().try_for_each(|compare| check_key(&compare.key))?;
         self.success.iter().chain(&self.failure).try_for_each(|op| match &op.request {
             Some(Request::Range(range)) => range.check(),
             Some(Request::Put(put)) => put.check(),
             Some(Request::DeleteRange(delete)) => delete.check(),
             Some(Request::Txn(txn)) => {
-                probe!("limits: transactions nest above the maximum depth", nested_max == 0);
+                probe!("limit: transactions nest above the maximum depth", nested_max == 0);
                 txn.check_ops(left, nested_max.checked_sub(1).ok_or(KvError::TooManyOps)?)
             }
             // etcd returns this error, too.
@@ -168,8 +168,8 @@ fn changes(op: &RequestOp) -> Vec<Effect<'_>> {
 }
 
 pub(crate) fn check_key(key: &Bytes) -> KvResult<()> {
-    probe!("limits: a key has the maximum length", key.len() == KEY_BYTES_MAX);
-    probe!("limits: a key is above the maximum length", key.len() > KEY_BYTES_MAX);
+    probe!("limit: a key has the maximum length", key.len() == KEY_BYTES_MAX);
+    probe!("limit: a key is above the maximum length", key.len() > KEY_BYTES_MAX);
     match key.len() {
         0 => Err(KvError::EmptyKey),
         len if len > KEY_BYTES_MAX => Err(KvError::KeyTooLong),

@@ -361,8 +361,8 @@ fn position(role: &Role, wanted: &Permission) -> Result<usize, usize> {
 }
 
 fn check_name(name: &str, if_empty: AuthAdminError) -> Result<(), AuthAdminError> {
-    probe!("limits: a user or role name has the maximum length", name.len() == NAME_BYTES_MAX);
-    probe!("limits: a user or role name is above the maximum length", name.len() > NAME_BYTES_MAX);
+    probe!("limit: a user or role name has the maximum length", name.len() == NAME_BYTES_MAX);
+    probe!("limit: a user or role name is above the maximum length", name.len() > NAME_BYTES_MAX);
     match name {
         "" => Err(if_empty),
         _ if name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) => Err(AuthAdminError::BadName),

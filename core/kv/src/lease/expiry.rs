@@ -23,10 +23,10 @@ const NEVER: Duration = Duration::from_nanos(u64::MAX);
 
 /// Creates a lease. Returns its TTL.
 pub(crate) fn grant(state: &mut dyn StateMut, context: &Context, id: i64, ttl_s: i64) -> KvResult<i64> {
-    probe!("limits: a TTL is at the maximum", ttl_s == TTL_S_MAX);
-    probe!("limits: a TTL is below the minimum", ttl_s < TTL_S_MIN);
+    probe!("limit: a TTL is at the maximum", ttl_s == TTL_S_MAX);
+    probe!("limit: a TTL is below the minimum", ttl_s < TTL_S_MIN);
     if ttl_s > TTL_S_MAX {
-        probe!("limits: a TTL is above the maximum");
+        probe!("limit: a TTL is above the maximum");
         return Err(KvError::TtlTooLarge);
     }
     if id == 0 || lease(state, id).is_some() {

@@ -10,7 +10,6 @@ mod log_length;
 mod operators;
 mod upgrades;
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -23,11 +22,11 @@ use quorate_check::history::Violation;
 use quorate_check::raft::LogEntry;
 use quorate_core::{FEATURE_LEVEL, StateMachine};
 
-use crate::fault_model::{DATA_DIR, ExitCause, FaultModel, has_cluster, has_fatal_failure};
+use crate::fault_model::{ExitCause, FaultModel, has_cluster, has_fatal_failure};
 use crate::hosted::HostedProgram;
 use crate::monitor::{ObservedMachine, RunMonitor, WorkMax};
 use crate::operator::{MemberRemoval, OperatorApi};
-use crate::plan::{Maintenance, RunPlan};
+use crate::plan::RunPlan;
 use crate::platform::{DiskProfile, Drive, LinkProfile, Machine, SimRuntime, SimWake, World, WorldConfig, global_now};
 use crate::process::{LiveNode, ProcessHandle};
 use crate::property::{DELETES_OLD_STORES, REPLICAS_AGREE, STOPS_IN_TIME, STORE_COUNTS_ITS_ROWS};

@@ -144,10 +144,22 @@ impl State {
     }
 }
 
-/// The lowest `txn_ops_max` that allows a transaction. A nested one gets what its parent leaves.
+/// How many levels of transactions a transaction may contain.
+pub const NESTING_MAX: usize = 48;
+
+/// The lowest `txn_ops_max` that allows a transaction. A nested one gets what its parent leaves. No limit allows one
+/// that nests too deeply.
 pub(crate) fn ops_needed(txn: &Txn) -> u64 {
-    let nested = txn.ops().filter_map(|op| if let TxnOp::Txn(nested) = op { Some(ops_needed(nested)) } else { None });
-    txn.compare.len().max(txn.success.len()).max(txn.failure.len()) as u64 + nested.max().unwrap_or(0)
+    ops_needed_at(txn, 0)
+}
+
+fn ops_needed_at(txn: &Txn, level: usize) -> u64 {
+    if level > NESTING_MAX {
+        return u64::MAX;
+    }
+    let nested = txn.ops().map(|op| if let TxnOp::Txn(nested) = op { ops_needed_at(nested, level + 1) } else { 0 });
+    let own = txn.compare.len().max(txn.success.len()).max(txn.failure.len()) as u64;
+    own.saturating_add(nested.max().unwrap_or(0))
 }
 
 pub(crate) fn payload_bytes(kv: &KeyValue) -> u64 {

@@ -105,6 +105,8 @@ impl Memory {
 
 /// Shortens the plan's workload and, for some seeds, removes its faults.
 pub(super) fn adapt(plan: &mut RunPlan) {
+    // A sweep of hundreds of keys in tiny steps would outlast the run. The small budget shortens the steps anyway.
+    plan.knobs.remove("apply.sweep_keys_max");
     let mut rng = SplitMix::labelled(plan.seed, "cost");
     if rng.chance(FAULT_FREE_PER_MILLE) {
         let NodeSetup { snapshot_every_entries, keep_entries, .. } = plan.setup;

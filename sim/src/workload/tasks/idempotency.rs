@@ -50,13 +50,17 @@ fn takes_key(request: &Request) -> bool {
     request.semantics() == Semantics::Write || matches!(request, Request::Kv(KvRequest::Txn(_)))
 }
 
+/// Sends the REST writes of a task with this key.
+pub(super) fn with_key(key: String, task: Task) -> Task {
+    Task::Idempotency(Flow { key, task: task.into() })
+}
+
 /// May give the task a key, or replace it with a retry.
 pub(super) fn wrap(draw: &mut Draw<'_>, task: Task) -> Task {
     if !draw.has(Feature::Idempotency) || !draw.is_rest() {
         return task;
     }
-    let keyed =
-        |key: Option<String>, task: Task| Task::Idempotency(Flow { key: key.unwrap_or_default(), task: task.into() });
+    let keyed = |key: Option<String>, task: Task| with_key(key.unwrap_or_default(), task);
     let retry = |call: &Call| keyed(call.idempotency_key.clone(), Task::Send(call.request.clone()));
     let Memory { unknown, completed } = &draw.memory.idempotency;
     let mut recall =

@@ -1,20 +1,33 @@
 //! Requests at the limits that the manual states.
 
 use model::api::auth::{AuthRequest, Change, NewPassword};
-use model::api::kv::{Delete, Get, KvRequest, Range, Set, Txn, TxnOp};
+use model::api::kv::{Delete, Get, KvRequest, Malformed, Put, Range, Set, Txn, TxnOp};
 use model::api::lease::LeaseRequest;
-use model::api::{ByteString, KeyRange};
+use model::api::lock::{Acquire, AcquireMethod, LockRequest};
+use model::api::{ByteString, KeyRange, Request};
+use model::call::Protocol;
 use model::state::KEY_BYTES_MAX;
 use model::state::leases::TTL_S_MAX;
+use model::state::settings::NESTING_MAX;
 
 use super::{around, chooses_lease_ids, lease, put};
 use crate::workload::features::Feature;
-use crate::workload::tasks::{Draw, Task, auth, kv, watch};
+use crate::workload::tasks::{Draw, Task, auth, idempotency, kv, lock, watch};
 
 /// Of a user or a role.
 const NAME_BYTES_MAX: usize = 255;
 /// The levels of a JSON document. The workload of invalid requests has one more.
 const DOCUMENT_DEPTH_MAX: usize = 96;
+const LOCK_NAME_BYTES_MAX: usize = 4_078;
+const HOLDER_BYTES_MAX: usize = 1_024;
+const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
+
+const TOO_LONG_IDEMPOTENCY_KEY: &str = text(&padded::<{ IDEMPOTENCY_KEY_BYTES_MAX + 1 }>("", ""));
+/// The name, and the holder, has one byte too many.
+const TOO_LONG_LOCKS: [[&str; 4]; 2] = [
+    ["POST", text(&padded::<{ LOCK_NAME_BYTES_MAX + 8 }>("/locks/", "")), "{}", "too-large"],
+    ["POST", "/locks/lock/long", text(&padded::<{ HOLDER_BYTES_MAX + 14 }>(r#"{"holder":""#, r#""}"#)), "too-large"],
+];
 
 pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
     match draw.rng.below(8) {
@@ -24,7 +37,10 @@ pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
             Some(lease(LeaseRequest::Grant { id: 0, ttl_s }))
         }
         2 if draw.is_rest() => Some(deep_document(draw)),
+        3 if draw.protocol == Protocol::Grpc && draw.has(Feature::Transactions) => Some(deep_txn(draw)),
         3..6 => Some(long_key(draw)),
+        6 if draw.is_rest() && draw.has(Feature::Locks) => Some(long_lock(draw)),
+        7 if draw.is_rest() && draw.has(Feature::Idempotency) => Some(long_idempotency_key(draw)),
         _ => None,
     }
 }
@@ -69,4 +85,62 @@ fn deep_document(draw: &mut Draw<'_>) -> Task {
     let depth = DOCUMENT_DEPTH_MAX - draw.rng.below(2) as usize;
     let value = format!("{}\"{}\"{}", "[".repeat(depth), draw.unique_name(), "]".repeat(depth));
     KvRequest::Set(Set { key: draw.key(), value: value.into(), ..Set::default() }).into()
+}
+
+fn deep_txn(draw: &mut Draw<'_>) -> Task {
+    let mut txn = Txn::of([TxnOp::Put(Put { key: draw.key(), value: draw.value_of(0), ..Put::default() })]);
+    for _ in 0..around(draw, NESTING_MAX) {
+        txn = Txn::of([TxnOp::Txn(txn)]);
+    }
+    KvRequest::Txn(txn).into()
+}
+
+/// Acquires a lock whose name or holder has about the maximum length.
+fn long_lock(draw: &mut Draw<'_>) -> Task {
+    let shorter = draw.rng.below(2) as usize;
+    let (name, holder) = match draw.rng.below(4) {
+        0 => return Task::Send(Request::Lock(LockRequest::Malformed(draw.one_of(&TOO_LONG_LOCKS)))),
+        1 => (format!("lock/{}", "k".repeat(LOCK_NAME_BYTES_MAX - shorter - 5)), draw.unique_name()),
+        _ => ("lock/long".to_owned(), padded_name(draw, HOLDER_BYTES_MAX - shorter)),
+    };
+    let method = AcquireMethod::Post { ttl_s: Some(1), wait_ms: Some(0) };
+    let request = Acquire { name: name.into(), lease: 0, value: holder.into(), method };
+    Task::Lock(lock::Flow::Hold(request, Task::Sleep { ms: 1 }.into()))
+}
+
+/// Sends a write twice, under an idempotency key of about the maximum length.
+fn long_idempotency_key(draw: &mut Draw<'_>) -> Task {
+    let bytes = around(draw, IDEMPOTENCY_KEY_BYTES_MAX);
+    if bytes > IDEMPOTENCY_KEY_BYTES_MAX {
+        let headers = &[("idempotency-key", TOO_LONG_IDEMPOTENCY_KEY)];
+        return KvRequest::Malformed(Malformed::Rest {
+            line: "PUT /kv/a/0",
+            headers,
+            body: "1",
+            problem: "invalid-request",
+        })
+        .into();
+    }
+    let key = padded_name(draw, bytes);
+    let write = KvRequest::Set(Set { key: draw.key(), value: draw.value(), ..Set::default() });
+    idempotency::with_key(key, Task::Sequence(vec![write.into(); 2]))
+}
+
+fn padded_name(draw: &mut Draw<'_>, bytes: usize) -> String {
+    format!("{:k<bytes$}", draw.unique_name())
+}
+
+/// `prefix`, the letter `k` and `suffix`, in `BYTES` bytes. The requests that must be rejected are constants.
+const fn padded<const BYTES: usize>(prefix: &str, suffix: &str) -> [u8; BYTES] {
+    let mut bytes = [b'k'; BYTES];
+    bytes.split_at_mut(prefix.len()).0.copy_from_slice(prefix.as_bytes());
+    bytes.split_at_mut(BYTES - suffix.len()).1.copy_from_slice(suffix.as_bytes());
+    bytes
+}
+
+const fn text(bytes: &[u8]) -> &str {
+    match str::from_utf8(bytes) {
+        Ok(text) => text,
+        Err(_) => panic!("the bytes are ASCII"),
+    }
 }
