@@ -50,6 +50,7 @@ pub mod log_order;
 pub mod raft;
 pub mod random;
 pub mod revision_order;
+mod text;
 
 #[doc(hidden)]
 #[deprecated]

@@ -1,5 +1,6 @@
 //! Clients: sequential processes that send requests to nodes and record the history.
 
+use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -69,14 +70,16 @@ impl<S: Subject> ClientJournal<S> {
     /// Records that a client sends an operation to `node`.
     fn invoke(&self, client: u64, node: u32, op: S::Op) -> usize {
         self.0.in_flight.fetch_add(1, Ordering::Relaxed);
-        let text = op.to_string();
-        let index = self.0.recorder.lock().unwrap_or_else(PoisonError::into_inner).invoke(client, global_now(), op);
-        self.event(node, "client invoke", [client, index as u64], &text);
+        let mut recorder = self.0.recorder.lock().unwrap_or_else(PoisonError::into_inner);
+        let index = recorder.invoke(client, global_now(), op);
+        let op = &recorder.operations()[index].op;
+        self.event(node, "client invoke", [client, index as u64], &S::op_fingerprint(op), op);
         index
     }
 
-    fn event(&self, node: u32, kind: &'static str, numbers: [u64; 2], text: &str) {
-        self.0.trace.event(Event { at: global_now(), node, kind, subject: text, numbers, payload: &[] });
+    fn event(&self, node: u32, kind: &'static str, numbers: [u64; 2], fingerprint: &str, shown: &dyn fmt::Display) {
+        let event = Event { at: global_now(), node, kind, subject: fingerprint, numbers, payload: &[] };
+        self.0.trace.event_shown_as(event, shown);
     }
 
     fn complete(&self, client: u64, index: usize, outcome: S::Outcome) {
@@ -86,7 +89,7 @@ impl<S: Subject> ClientJournal<S> {
             OpStatus::Unknown => "client unknown",
             OpStatus::Done => "client ok",
         };
-        self.event(0, kind, [client, index as u64], &outcome.to_string());
+        self.event(0, kind, [client, index as u64], &S::outcome_fingerprint(&outcome), &outcome);
         self.0.recorder.lock().unwrap_or_else(PoisonError::into_inner).complete(index, global_now(), outcome);
     }
 

@@ -199,6 +199,8 @@ pub mod strategy;
 #[cfg(madsim)]
 pub mod subject;
 #[cfg(madsim)]
+mod text;
+#[cfg(madsim)]
 pub mod timeline;
 #[cfg(madsim)]
 mod trace;

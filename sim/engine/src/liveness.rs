@@ -45,6 +45,7 @@ use crate::platform::{SimRuntime, global_now};
 use crate::process::ProcessHandle;
 use crate::property::{ALIVE, CORE_LIVENESS, DEADLINES_COME, LIVENESS, READINESS, STEADY, STOPS_WHEN_DISK_FAILS};
 use crate::subject::{OpStatus, Subject};
+use crate::text::{list, node_names, or_none};
 
 /// How many election timeouts a node may stay ready after its last contact with a leader; two allow for clock skew.
 const READY_FOR: u64 = 4 + 2;
@@ -149,9 +150,10 @@ pub async fn check_core<S: Subject>(
     let within = bound(plan, core.members.len());
     for _ in 0..2 {
         let check = LivenessCheck::new(CORE_LIVENESS, &core.members, within);
-        let members = &core.members;
         if let Err(Violation { property, explanation, .. }) = check.await_service(cluster, client).await {
-            let why = format!("{explanation}; the healthy quorum is {members:?}, and the others {:?}", core.outsiders);
+            let quorum = node_names(&core.members);
+            let others = list(core.outsiders.iter().map(|(node, fault)| format!("n{node} ({fault})")));
+            let why = format!("{explanation}; the healthy quorum is {quorum}, and the others are {others}");
             return Err(Violation::new(property, why, []));
         }
         SimRuntime::sleep(Duration::from_millis(2 * 10 * plan.setup.heartbeat_ms)).await;
@@ -165,8 +167,8 @@ pub async fn check_core<S: Subject>(
     for (node, _) in out_of_reach {
         let member = &cluster.members[*node as usize - 1];
         let reports_ready = || {
-            let quorum = &core.members;
-            let why = format!("n{node} reports ready, although no leader reaches it; the healthy quorum is {quorum:?}");
+            let quorum = node_names(&core.members);
+            let why = format!("n{node} reports ready, although no leader reaches it; the healthy quorum is {quorum}");
             Violation::new(READINESS, why, [])
         };
         // The server's probe also makes a read, whose failure would hide a wrong result of the library.
@@ -252,15 +254,16 @@ pub async fn check_all<S: Subject>(
                 (Some(member), _) => {
                     let node = member.machine.node();
                     let failures = member.machine.drive().failures();
+                    let files = list(failures.iter().map(|failure| format!("{:?} of {:?}", failure.act, failure.path)));
                     Violation::new(
                         STOPS_WHEN_DISK_FAILS,
-                        format!("n{node} still runs after its disk failed: {failures:?}"),
+                        format!("n{node} still runs after its disk failed: {files}"),
                         [],
                     )
                 }
                 (None, full) => {
-                    let node = full.map(|(machine, _)| machine.node());
-                    check.timed_out(&format!("{node:?} has not noticed that its disk has space again"))
+                    let node = or_none(full.map(|(machine, _)| format!("n{}", machine.node())));
+                    check.timed_out(&format!("{node} has not noticed that its disk has space again"))
                 }
             });
         }
@@ -347,9 +350,9 @@ async fn check_deadlines(cluster: &mut SimCluster, plan: &RunPlan, nodes: &[u32]
     while cluster.monitor().last_tick() == before {
         check.restart_ended(cluster);
         if check.is_expired() {
-            return Err(
-                check.timed_out(&format!("the machine waits for {tick_interval:?}, and was last called at {before:?}"))
-            );
+            let last = or_none(before);
+            let what = format!("the machine waits for {tick_interval:?}, and the index of its last tick is {last}");
+            return Err(check.timed_out(&what));
         }
         SimRuntime::sleep(POLL_INTERVAL).await;
     }
@@ -367,9 +370,8 @@ async fn check_stable_leader(cluster: &mut SimCluster, plan: &RunPlan, nodes: &[
             return Ok(());
         }
         if check.is_expired() {
-            return Err(
-                check.timed_out(&format!("leadership is unstable: the terms were {before:?}, and are {terms:?}"))
-            );
+            let [before, terms] = [before, terms].map(|terms| list(terms.into_iter().map(or_none)));
+            return Err(check.timed_out(&format!("leadership is unstable: the terms were {before}, and are {terms}")));
         }
     }
 }
@@ -487,7 +489,7 @@ impl<'a> LivenessCheck<'a> {
     async fn await_sync(&self, cluster: &mut SimCluster, index: Option<u64>) -> Result<(), Violation> {
         while let Some(node) = self.unsynced_node(cluster, index) {
             if self.is_expired() {
-                return Err(self.timed_out(&format!("n{node} has not synced its log up to index {index:?}")));
+                return Err(self.timed_out(&format!("n{node} has not synced its log up to index {}", or_none(index))));
             }
             SimRuntime::sleep(POLL_INTERVAL).await;
             self.restart_ended(cluster);
@@ -509,7 +511,9 @@ impl<'a> LivenessCheck<'a> {
                 return Ok(());
             }
             if self.is_expired() {
-                return Err(self.timed_out(&format!("n{} serves, but reports not ready: {health:?}", process.0.node())));
+                let why = health.and_then(|health| health.live.and(health.ready).err());
+                let why = why.as_deref().unwrap_or("its probe gets no response");
+                return Err(self.timed_out(&format!("n{} serves, but reports not ready: {why}", process.0.node())));
             }
             SimRuntime::sleep(POLL_INTERVAL).await;
         }
@@ -561,7 +565,9 @@ impl<'a> LivenessCheck<'a> {
                 return Ok(());
             }
             if self.is_expired() && global_now() > spread_ns {
-                return Err(self.timed_out(&format!("nodes have applied different logs: {applied:?}")));
+                let nodes = processes.iter().map(|(machine, _)| machine.node());
+                let ends = list(nodes.zip(applied).map(|(node, last)| format!("n{node} up to {}", or_none(last))));
+                return Err(self.timed_out(&format!("nodes have applied different logs: {ends}")));
             }
             let is_last_second = global_now() + PROBE_REPLICATION_TIME.as_nanos() as u64 > self.deadline;
             SimRuntime::sleep(if is_last_second { FINE_POLL_INTERVAL } else { POLL_INTERVAL }).await;

@@ -17,6 +17,7 @@ use crate::nemesis::fill;
 use crate::plan::{NodeSetup, Place, Rot, RunPlan, Workload};
 use crate::platform::{FileClass, OperationKind, SimRuntime, Trap, TrapKind, global_now};
 use crate::subject::{OpStatus, Subject};
+use crate::text::{list, or_none};
 
 /// The property that a run violates if a step fails or times out.
 pub const AS_WRITTEN: &str = "every step of a scenario succeeds";
@@ -244,8 +245,9 @@ impl<S: Subject> ScenarioRunner<'_, S> {
         }
         self.cluster.poll_removals(global_now());
         if global_now() > self.deadline_ns {
-            let leader = self.cluster.leader().map(|index| index + 1);
-            return Err(format!("not within {STEP_TIMEOUT:?}; leader: {leader:?}, exited: {:?}", self.exits));
+            let leader = or_none(self.cluster.leader().map(|index| format!("n{}", index + 1)));
+            let exited = list(self.exits.iter().map(|(node, cause)| format!("n{node} ({cause:?})")));
+            return Err(format!("not within {STEP_TIMEOUT:?}; leader: {leader}; exited: {exited}"));
         }
         Ok(())
     }
@@ -295,7 +297,10 @@ impl<S: Subject> ScenarioRunner<'_, S> {
     fn counted(&self, what: &str, expected: u64) -> Result<(), String> {
         let mut counts = self.cluster.monitor().stats().counts();
         counts.extend(self.cluster.fault_model.counts());
-        if counts.get(what) == Some(&expected) { Ok(()) } else { Err(format!("the counts are {counts:?}")) }
+        if counts.get(what) == Some(&expected) {
+            return Ok(());
+        }
+        Err(format!("the counts are {}", list(counts.iter().map(|(name, count)| format!("{name}: {count}")))))
     }
 
     async fn write(&mut self, node: u32) -> Option<bool> {

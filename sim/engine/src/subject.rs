@@ -274,6 +274,17 @@ pub trait Subject: Clone + Send + Sync + 'static {
         format!("a response of {} B", response.len())
     }
 
+    /// What the trace hashes of an operation. It is built for every operation. If it differs from `Display`, that is
+    /// called only to report or to record a run.
+    fn op_fingerprint(op: &Self::Op) -> String {
+        op.to_string()
+    }
+
+    /// What the trace hashes of an outcome. See [`op_fingerprint`](Self::op_fingerprint).
+    fn outcome_fingerprint(outcome: &Self::Outcome) -> String {
+        outcome.to_string()
+    }
+
     /// The state's revision in an outcome, if it has one. Every effective write increments the revision.
     fn revision(_outcome: &Self::Outcome) -> Option<u64> {
         None

@@ -102,6 +102,11 @@ impl Trace {
 
     /// Adds an event. What destructors do after a panic is not part of the run.
     pub fn event(&self, event: Event<'_>) {
+        self.event_shown_as(event, &event.subject);
+    }
+
+    /// Adds an event whose subject is only hashed. The tail and a recording have `shown` in its place.
+    pub(crate) fn event_shown_as(&self, event: Event<'_>, shown: &dyn fmt::Display) {
         if std::thread::panicking() {
             return;
         }
@@ -112,6 +117,10 @@ impl Trace {
         hash = fold(fold(hash, event.numbers[0]), event.numbers[1]);
         inner.hash = fold_bytes(hash, event.payload);
         inner.events += 1;
+        if inner.keep == 0 && !self.recording {
+            return;
+        }
+        let event = Event { subject: &shown.to_string(), ..event };
         if inner.keep > 0 {
             if inner.tail.len() == inner.keep {
                 inner.tail.pop_front();

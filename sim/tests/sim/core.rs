@@ -45,5 +45,5 @@ fn minority_core_violates_liveness() {
     plan.check().expect_err("no majority");
     let violation = run(&plan, 0).violation.expect("one of three cannot serve");
     assert_eq!(violation.property, CORE_LIVENESS);
-    assert!(violation.explanation.contains("n1 succeeds") && violation.explanation.contains("[1]"), "{violation}");
+    assert!(["n1 succeeds", "quorum is n1,"].iter().all(|part| violation.explanation.contains(part)), "{violation}");
 }

@@ -2,6 +2,7 @@
 
 use super::{Call, CallResult, Model, REAL_TIME};
 use crate::history::Violation;
+use crate::text::numbered;
 
 /// Real-time order among the calls of one client (Terry et al. 1994, "Session guarantees").
 pub const READ_YOUR_WRITES: &str = "read your writes";
@@ -39,7 +40,8 @@ pub(super) fn check<M: Model>(calls: &[Call<M>], placed: &[Option<u64>]) -> Resu
         let writes = placed[call].is_some();
         if index < floor || (writes && index == floor) {
             let same = calls[before].client == calls[call].client;
-            let explanation = format!("#{call} is at index {index:?}, but #{before} came before it with {floor:?}");
+            let [index, floor] = [index, floor].map(|index| numbered("index", index));
+            let explanation = format!("#{call} is at {index}, but #{before} came before it at {floor}");
             let property = if same { READ_YOUR_WRITES } else { REAL_TIME };
             return Err(Violation::new(property, explanation, [before, call]));
         }

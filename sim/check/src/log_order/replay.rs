@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::{Call, CallResult, Log, LogPosition, Model, Request};
 use crate::history::Violation;
+use crate::text::numbered;
 
 /// The replicas respond to a command as the model does.
 pub const FOLLOWS: &str = "responses match a sequential replay of the log";
@@ -77,7 +78,7 @@ fn compare<M: Model>(
     if expected == *response {
         return Ok(());
     }
-    let explanation =
-        format!("{query:?} after index {applied:?} returned {response:?}, but the model returns {expected:?}");
+    let applied = numbered("index", applied);
+    let explanation = format!("{query:?} after {applied} returned {response:?}, but the model returns {expected:?}");
     Err(Violation::new(READS_FOLLOW, explanation, [call]))
 }

@@ -2,6 +2,7 @@
 
 use super::{At, violation};
 use crate::history::Violation;
+use crate::text::numbered;
 
 /// An entry that one node has applied, and so may have acknowledged, is eventually applied by all nodes.
 pub const APPLIED_STAYS: &str = "applied entries are never lost";
@@ -31,10 +32,11 @@ impl AppliedStays {
     /// Another node had applied more.
     pub fn observe_rest(&self, at: At, applied: Option<u64>) -> Result<(), Violation> {
         match self.furthest {
-            Some((furthest, before)) if applied < Some(furthest) => violation(
-                APPLIED_STAYS,
-                format!("finally {at} has applied {applied:?}, and {before} had applied index {furthest}"),
-            ),
+            Some((furthest, before)) if applied < Some(furthest) => {
+                let applied = numbered("index", applied);
+                let what = format!("finally {at} has applied {applied}, and {before} had applied index {furthest}");
+                violation(APPLIED_STAYS, what)
+            }
             _ => Ok(()),
         }
     }

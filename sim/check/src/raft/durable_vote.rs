@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{At, violation};
 use crate::history::Violation;
+use crate::text::numbered;
 
 /// A node persists its term and vote before sending them to another node.
 pub const DURABLE_VOTE: &str = "votes are durable before they are sent";
@@ -45,7 +46,8 @@ impl DurableVote {
         match self.sent.get(&at.node) {
             Some((sent, before)) if Some(*sent) > term => {
                 let at_ns = before.time_ns;
-                let what = format!("{at} {does} term {term:?} {by}, and was in {sent} at {at_ns} ns");
+                let term = numbered("term", term);
+                let what = format!("{at} {does} {term} {by}, and was in term {sent} at {at_ns} ns");
                 violation(DURABLE_VOTE, what)
             }
             _ => Ok(()),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{At, violation};
 use crate::history::Violation;
+use crate::text::numbered;
 
 /// A follower's acknowledged entries survive a crash.
 pub const MATCH_STAYS: &str = "a follower retains acknowledged entries";
@@ -32,10 +33,11 @@ impl MatchStays {
     /// The leader of this term had a higher match index for the node.
     pub fn observe_log(&self, at: At, id: u64, term: u64, last: Option<u64>) -> Result<(), Violation> {
         match self.matched.get(&id) {
-            Some((of, index, before)) if *of == term && last < Some(*index) => violation(
-                MATCH_STAYS,
-                format!("in term {term} the log of {at} ends at {last:?}, but its leader {before} knew of {index}"),
-            ),
+            Some((of, index, before)) if *of == term && last < Some(*index) => {
+                let last = numbered("index", last);
+                let known = format!("its leader {before} knew of index {index}");
+                violation(MATCH_STAYS, format!("in term {term} the log of {at} ends at {last}, but {known}"))
+            }
             _ => Ok(()),
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{At, violation};
 use crate::history::Violation;
+use crate::text::numbered;
 
 /// The term, the commit index and the applied index of a node never decrease.
 pub const MONOTONIC: &str = "monotonic term, commit and applied";
@@ -35,18 +36,23 @@ impl Monotonic {
     /// committed.
     pub fn observe(&mut self, at: At, incarnation: u64, progress: Progress) -> Result<(), Violation> {
         if progress.applied > progress.commit {
-            let applied = progress.applied;
-            let commit = progress.commit;
-            return violation(MONOTONIC, format!("{at} applied {applied:?}, but only {commit:?} is committed"));
+            let applied = numbered("index", progress.applied);
+            let commit = numbered("index", progress.commit);
+            return violation(MONOTONIC, format!("{at} applied {applied}, but has committed {commit}"));
         }
         match self.progress.insert(at.node, ((incarnation, progress), at)) {
             Some(((same, old), before))
                 if same == incarnation
                     && (progress.term < old.term || progress.commit < old.commit || progress.applied < old.applied) =>
             {
-                violation(MONOTONIC, format!("{at} regressed to {progress:?} from {old:?} at {} ns", before.time_ns))
+                let [new, old] = [progress, old].map(describe);
+                violation(MONOTONIC, format!("{at} regressed to {new}; at {} ns it was in {old}", before.time_ns))
             }
             _ => Ok(()),
         }
     }
+}
+
+fn describe(Progress { term, commit, applied }: Progress) -> String {
+    format!("term {term}, with {} committed and {} applied", numbered("index", commit), numbered("index", applied))
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::timeline::{WriteOrder, WriteSlot};
 use super::{CONDITION, READ_STATE, REPLAY};
 use crate::history::{Condition, Item, Op, Outcome, Violation};
+use crate::text::numbered;
 
 /// What is known of a key at some revision.
 #[derive(Clone, Copy, Debug)]
@@ -127,8 +128,8 @@ impl<'a> ReplayedStore<'_, 'a> {
         if self.can_be(reported, key, revision) {
             return Ok(());
         }
-        let explanation =
-            format!("#{index} got {reported:?} as the last put to {key} at {revision}, which had another");
+        let reported = numbered("revision", reported);
+        let explanation = format!("#{index} got {reported} as the last put to {key} at {revision}, which had another");
         Err(Violation::new(READ_STATE, explanation, self.involved(key, index)))
     }
 

@@ -7,6 +7,7 @@ use super::{
     Summary, UNIQUE_REVISIONS,
 };
 use crate::history::{Condition, Op, Operation, Violation};
+use crate::text::numbered;
 
 /// What is known of the write that created a revision.
 #[derive(Clone, Copy, Debug)]
@@ -77,7 +78,14 @@ impl<'a> WriteOrder<'a> {
                 None => None,
             };
             if let Some(index) = operation.filter(|index| history[*index].op.condition() != condition) {
-                let explanation = format!("#{index} is in the log with another condition: {condition:?}");
+                let logged = condition.map_or_else(
+                    || "none".to_owned(),
+                    |condition| {
+                        let relation = if condition.is { "is" } else { "is not" };
+                        format!("the key {relation} at {}", numbered("revision", condition.mod_revision))
+                    },
+                );
+                let explanation = format!("#{index} is in the log with another condition: {logged}");
                 return Err(Violation::new(NO_PHANTOM, explanation, [index]));
             }
             timeline.slots.insert(write.revision, WriteSlot { key: &write.key, value, condition, operation });

@@ -40,6 +40,7 @@ use quorate_core::log::format::segment_name;
 use crate::identities::Identities;
 use crate::plan::{Place, Rot};
 use crate::platform::{CorruptBytes, Drive, FileClass};
+use crate::text::list;
 
 pub use machine_faults::DiskOrigin;
 use machine_faults::{DataState, InjectedCorruption, MachineFaults};
@@ -331,7 +332,9 @@ impl FaultModel {
         ledger.repair(node, drive, "stores rebuilt");
         match &ledger.machine(node).log_corruption {
             Some(InjectedCorruption { regions, must_detect: true, .. }) => {
-                Err(format!("n{node} started and has not reported the corruption at {regions:?}"))
+                let regions =
+                    list(regions.iter().map(|(path, offset)| format!("offset {offset} of {}", path.display())));
+                Err(format!("n{node} started and has not reported the corruption at {regions}"))
             }
             _ => Ok(()),
         }

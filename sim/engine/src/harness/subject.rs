@@ -267,8 +267,8 @@ fn decode<T: Trial>(committed: &Committed) -> Result<Entry<DescribedBytes, Descr
     let index = committed.at.index;
     let term = committed.at.term;
     let Some((serial, _)) = committed.command.split_first_chunk::<SERIAL_BYTES>() else {
-        let explanation =
-            format!("{:?} was applied at {term}.{index}, and no client sent this command", committed.command);
+        let command = committed.command.escape_ascii();
+        let explanation = format!("\"{command}\" was applied at {term}.{index}, and no client sent this command");
         return Err(Violation::new(NO_PHANTOM, explanation, []));
     };
     let serial = u64::from_le_bytes(*serial);

@@ -32,6 +32,7 @@ use crate::identities::{ConfigUpdate, Identities};
 use crate::platform::{Drive, FileClass, global_now};
 use crate::property::{NO_INTRUDERS, ONE_IDENTITY, STEADY, WIPED_STAYS_OUT};
 use crate::subject::{self, ClusterLog, Committed, Formatters, RunLog};
+use crate::text::or_none;
 use crate::trace::{Event, Trace, fold_bytes};
 use durable_log::DurableLog;
 use peer_knowledge::PeerKnowledge;
@@ -439,8 +440,8 @@ impl RunMonitor {
             && !self.identities.was_member(metrics.id.0)
         {
             let term = metrics.current_term;
-            let last = metrics.last_log_index;
-            let what = format!("n{node} is in term {term}, its log ends at {last:?}, and no membership names it");
+            let last = or_none(metrics.last_log_index);
+            let what = format!("n{node} is in term {term}, its last index is {last}, and no membership names it");
             self.report(Violation::new(WIPED_STAYS_OUT, what, vec![]));
         }
         let ConfigUpdate { config, committed } = self.identities.observe(node, metrics);

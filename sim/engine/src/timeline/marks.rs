@@ -3,6 +3,7 @@
 use super::lanes::NodeLane;
 use crate::abbreviate::{collapse_runs, shorten};
 use crate::fault_model::DATA_DIR;
+use crate::text::or_none;
 use crate::trace::Recorded;
 
 /// Longer texts of events, operations and responses are shortened.
@@ -130,7 +131,7 @@ pub(super) fn progress_marks(lanes: &[NodeLane]) -> impl Iterator<Item = EventMa
             if !before.role.is_empty() && last < last_before {
                 rows.push(row(
                     "log truncated",
-                    format!("log ends at {last:?}, no longer at {last_before:?}").replace("Some(", "").replace(')', ""),
+                    format!("log ends at {}, no longer at {}", or_none(last), or_none(last_before)),
                     2,
                 ));
             }

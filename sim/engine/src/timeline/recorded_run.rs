@@ -46,7 +46,13 @@ impl RecordedRun {
         let frame_names = FrameContext { names: &names, command: S::command_in_words };
         let messages = assemble(&events, frame_names, end, &is_closed);
         let revisions: Vec<_> = report.history.iter().map(|operation| S::revision(&operation.outcome)).collect();
-        let operations = operations(&events, &revisions);
+        let mut operations = operations(&events, &revisions);
+        // An operation may choose its later requests while it runs, so only the history has them all.
+        for record in &mut operations {
+            if let Some(operation) = report.history.get(record.index) {
+                record.op = operation.op.to_string();
+            }
+        }
         let diagnosis = report.violation.as_ref().map(|violation| {
             let run = RunData { operations: &operations, lanes: &lanes, applied: &applied(&events), names: &names };
             let mut diagnosis = diagnose(violation, report.violated_ns.unwrap_or(end), &run);

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_core::DecodeError;
 use quorate_core::wire::{
-    AppendRequest, AppendResponse, Frame, FrameKind, HandshakeError, Hello, PullRequest, PulledPart, Request, Response,
-    SnapshotPart, SnapshotReply, VoteRequest, VoteResponse, Welcome,
+    AppendRequest, AppendResponse, Frame, FrameKind, HandshakeError, Hello, MemberAction, PullRequest, PulledPart,
+    Request, Response, SnapshotPart, SnapshotReply, TransferError, VoteRequest, VoteResponse, Welcome,
 };
 use quorate_core::{Entry, LogId, NodeId, Payload, Vote};
 
 use crate::abbreviate::{collapse_runs, shorten};
+use crate::text::list;
 
 /// The names of nodes by their Raft ids.
 pub(super) type NamesById = BTreeMap<u64, String>;
@@ -180,7 +181,37 @@ fn request(request: Request, context: FrameContext<'_>) -> FrameSummary {
         }
         Request::ReadIndex => summary(TrafficKind::Forward, "requests the read index"),
         Request::Bootstrap(bytes) => summary(TrafficKind::Bootstrap, format!("bootstrap record, {} B", bytes.len())),
-        Request::Member(request) => summary(TrafficKind::Forward, format!("membership: {:?}", request.action)),
+        Request::Member(request) => summary(TrafficKind::Forward, member_action(&request.action)),
+    }
+}
+
+fn member_action(action: &MemberAction) -> String {
+    match action {
+        MemberAction::Join { member, .. } => format!("requests to join as {}", member.name),
+        MemberAction::Add { name, peer_addrs, stays_learner } => {
+            let role = if *stays_learner { "learner" } else { "voter" };
+            format!("requests to add {name} at {} as a {role}", list(peer_addrs))
+        }
+        MemberAction::Admit { cluster, at } => format!("admits the node to cluster {cluster} with entry {at}"),
+        MemberAction::Remove { who, force: false } => format!("requests to remove {who}"),
+        MemberAction::Remove { who, force: true } => format!("requests to remove {who} by force"),
+        MemberAction::Promote { who } => format!("requests to promote {who}"),
+        MemberAction::Transfer { to } => {
+            format!("requests a leadership transfer to {}", to.as_deref().unwrap_or("any voter"))
+        }
+        MemberAction::Moved { peer_addrs, machine_version, feature_level, .. } => {
+            let addrs = list(peer_addrs);
+            format!("reports its addresses {addrs}, machine version {machine_version}, feature level {feature_level}")
+        }
+    }
+}
+
+fn transfer_error(error: TransferError) -> String {
+    match error {
+        TransferError::VoteChanged { expected, actual } => format!("its vote is {actual}, not {expected}"),
+        TransferError::LogNotFlushed { expected, actual } => {
+            format!("its log is durable up to {}, not up to {}", id(actual), id(expected))
+        }
     }
 }
 
@@ -191,7 +222,7 @@ fn response(response: Response, names: &NamesById) -> FrameSummary {
         Response::Vote(response) => summary(TrafficKind::Vote, vote_response(&response, names)),
         Response::TransferLeader(Ok(())) => summary(TrafficKind::Vote, "takes leadership"),
         Response::TransferLeader(Err(error)) => {
-            summary(TrafficKind::Vote, format!("does not take leadership: {error:?}"))
+            summary(TrafficKind::Vote, format!("does not take leadership: {}", transfer_error(error)))
         }
         Response::Written { log_id, .. } => summary(TrafficKind::Forward, format!("written as entry {log_id}")),
         Response::ReadIndex(log_id) => summary(TrafficKind::Forward, format!("read index: entry {log_id}")),
