@@ -60,23 +60,10 @@ pub enum Outcome {
 impl Call {
     /// A violation by this call.
     pub fn violates(&self, property: &'static str, explanation: impl fmt::Display) -> Violation {
-        Violation::new(property, format!("{self}: {explanation}"), [self.operation])
+        Violation::new(property, format!("{self}; {explanation}"), [self.operation])
     }
 
     pub fn response(&self) -> Option<&Response> {
         if let Outcome::Ok(response) = &self.outcome { Some(response) } else { None }
-    }
-}
-
-impl fmt::Display for Call {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} by {:?}", self.request, self.protocol)?;
-        if self.credential != Credential::None {
-            write!(f, " with {:?}", self.credential)?;
-        }
-        if let Some(key) = &self.idempotency_key {
-            write!(f, " as {key}")?;
-        }
-        write!(f, " → {:?}", self.outcome)
     }
 }

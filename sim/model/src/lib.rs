@@ -9,7 +9,7 @@
 //! ```
 //!
 //! [`api`] has the requests and responses, independent of the protocol. [`state`] executes them. [`rules`] has one
-//! module for each group of properties.
+//! module for each group of properties. [`text`] words their violations.
 
 #![expect(missing_docs, reason = "most fields are those of etcd's messages, under the same names")]
 
@@ -24,4 +24,5 @@ pub mod rules;
 pub mod state;
 #[cfg(test)]
 mod testing;
+pub mod text;
 pub mod timeline;

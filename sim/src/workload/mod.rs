@@ -187,6 +187,14 @@ impl Subject for ServerSubject {
         log::describe_response(response)
     }
 
+    fn op_fingerprint(op: &Op) -> String {
+        op.fingerprint()
+    }
+
+    fn outcome_fingerprint(outcome: &OpResult) -> String {
+        outcome.fingerprint()
+    }
+
     fn revision(outcome: &OpResult) -> Option<u64> {
         outcome.revision
     }

@@ -5,13 +5,14 @@ use std::fmt::{self, Write as _};
 use model::api::lock::LockRequest;
 use model::api::{Request, Response};
 use model::call::{Call, Outcome};
+use model::text::joined;
 use quorate_sim::subject::{OpResponse, OpStatus};
 
 use super::client::{CallLog, Session};
 use super::server::Server;
 use super::tasks::{OpId, Task};
 
-/// Longer descriptions are cut.
+/// Longer fingerprints are cut.
 const TEXT_BYTES_MAX: usize = 600;
 
 #[derive(Clone, Debug)]
@@ -31,7 +32,10 @@ pub struct OpResult {
     pub(super) revision: Option<u64>,
     /// Whether a request about the cluster has succeeded.
     pub(super) is_granted: bool,
-    text: String,
+    /// The start of the outcomes, for the trace's hash.
+    fingerprint: String,
+    /// `None` if the operation has not completed.
+    log: Option<CallLog>,
 }
 
 impl Op {
@@ -46,6 +50,11 @@ impl Op {
     /// The HTTP requests that the operation has sent, without their bodies.
     pub fn http_requests(&self) -> Vec<axum::http::request::Parts> {
         self.log.heads().clone()
+    }
+
+    /// What the trace hashes. No user reads it.
+    pub(super) fn fingerprint(&self) -> String {
+        abbreviated(&self.task)
     }
 
     /// Runs in the node's process.
@@ -63,9 +72,10 @@ impl Op {
         } else {
             OpStatus::Done
         };
-        let text = abbreviated(&calls.iter().map(|call| &call.outcome).collect::<Vec<_>>());
+        let fingerprint = abbreviated(&calls.iter().map(|call| &call.outcome).collect::<Vec<_>>());
         let is_granted = calls.iter().any(|call| matches!(call.response(), Some(Response::Cluster(_))));
-        let outcome = OpResult { status, is_granted, revision: calls.iter().rev().find_map(written_revision), text };
+        let revision = calls.iter().rev().find_map(written_revision);
+        let outcome = OpResult { status, is_granted, revision, fingerprint, log: Some(self.log.clone()) };
         OpResponse { outcome, disk_full: has(Outcome::DiskFull) }
     }
 }
@@ -103,7 +113,12 @@ fn abbreviated(value: &impl fmt::Debug) -> String {
 
 impl OpResult {
     pub(super) const NOT_APPLIED: Self =
-        Self { status: OpStatus::NotApplied, revision: None, is_granted: false, text: String::new() };
+        Self { status: OpStatus::NotApplied, revision: None, is_granted: false, fingerprint: String::new(), log: None };
+
+    /// What the trace hashes. No user reads it.
+    pub(super) fn fingerprint(&self) -> String {
+        if self.fingerprint.is_empty() { abbreviated(&self.status) } else { self.fingerprint.clone() }
+    }
 }
 
 impl Default for OpResult {
@@ -112,14 +127,40 @@ impl Default for OpResult {
     }
 }
 
+/// The requests that the operation has sent, or else those that it will send.
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&abbreviated(&self.task))
+        let calls = self.log.calls();
+        if calls.is_empty() {
+            f.write_str(&describe_task(&self.task))
+        } else {
+            f.write_str(&joined(calls.iter().map(Call::describe_request), "; then "))
+        }
     }
 }
 
 impl fmt::Display for OpResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.text.is_empty() { write!(f, "{:?}", self.status) } else { f.write_str(&self.text) }
+        let calls = self.log.as_ref().map(CallLog::calls).filter(|calls| !calls.is_empty());
+        match (calls, self.status) {
+            (Some(calls), _) => f.write_str(&joined(calls.iter().map(|call| &call.outcome), "; then ")),
+            (None, OpStatus::Done) => f.write_str("ok"),
+            (None, OpStatus::NotApplied) => f.write_str("not applied"),
+            (None, OpStatus::Unknown) => f.write_str("unknown"),
+        }
+    }
+}
+
+fn describe_task(task: &Task) -> String {
+    match task {
+        Task::Send(request) => request.to_string(),
+        Task::SendFor(request, ms) => format!("{request}, for {ms} ms"),
+        Task::Sleep { ms } => format!("sleep for {ms} ms"),
+        Task::Sequence(tasks) => joined(tasks.iter().map(describe_task), "; then "),
+        Task::Concurrent(tasks) => joined(tasks.iter().map(describe_task), "; meanwhile "),
+        Task::By(protocol, task) => format!("{} by {protocol}", describe_task(task)),
+        // A flow chooses its requests while it runs.
+        _ if task.may_write() => "a flow that may write".to_owned(),
+        _ => "a flow that only reads".to_owned(),
     }
 }

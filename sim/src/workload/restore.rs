@@ -10,6 +10,7 @@ use model::api::cluster::ClusterResponse;
 use model::api::{ByteString, Response};
 use model::call::Call;
 use model::raft::{Configuration, Raft};
+use model::text::{configuration, joined};
 use openraft_rt::AsyncRuntime;
 use quorate::inside::{DynDisk, Platform, restore_on};
 use quorate::{Node, NodeConfig, RestoreError};
@@ -136,7 +137,8 @@ async fn serve(
         let executed = machine.spawn(op.clone().execute(server.clone())).expect("the process runs");
         let status = SimRuntime::timeout(TIMEOUT, executed).await.ok().and_then(Result::ok).map(|it| it.outcome.status);
         if must_succeed && status != Some(OpStatus::Done) {
-            return Err(format!("{op} has failed: {:?}", op.log.calls()));
+            let calls = joined(op.log.calls().iter(), "; then ");
+            return Err(format!("an operation has failed; its calls: {calls}"));
         }
         for call in op.log.calls().iter() {
             memory.remember(call);
@@ -145,7 +147,7 @@ async fn serve(
     }
     let nodes = log::nodes(&node.membership());
     if !nodes.values().map(|node| &node.name).eq([NAME]) {
-        return Err(format!("the members are {nodes:?}"));
+        return Err(format!("the members are {}", configuration(&nodes)));
     }
     let raft = Raft {
         configurations: vec![Configuration { nodes, committed_ns: Some(0), ..Configuration::default() }],

@@ -12,10 +12,18 @@ pub(crate) fn describe(command: &Bytes) -> String {
         Ok(KvCommand::Put(put)) => request(&Request::Put(put.request)),
         Ok(KvCommand::Txn(txn)) => transaction(&txn),
         Ok(KvCommand::LeaseGrant { id, ttl_s }) => format!("grant lease {id:x} for {ttl_s} s"),
-        Ok(KvCommand::LeaseRenew { ids }) => format!("renew leases {ids:x?}"),
+        Ok(KvCommand::LeaseRenew { ids }) => {
+            format!("renew leases {}", Vec::from_iter(ids.iter().map(|id| format!("{id:x}"))).join(", "))
+        }
         Ok(KvCommand::LeaseRevoke { id }) => format!("revoke lease {id:x}"),
-        Ok(other) => format!("{other:?}"),
-        Err(_) => format!("a command of {} B", command.len()),
+        Ok(KvCommand::Delete { key, .. }) => format!("delete {}", text(&key)),
+        Ok(KvCommand::Compact { revision }) => format!("compact to revision {revision}"),
+        Ok(KvCommand::Init { cluster }) => format!("start the history of cluster {cluster:016x}"),
+        Ok(KvCommand::SetRetention(_)) => "set the retention".to_owned(),
+        Ok(KvCommand::SetLimits(_)) => "set the limits".to_owned(),
+        Ok(KvCommand::SetMembers(_)) => "set the member registry".to_owned(),
+        Ok(KvCommand::RecordFlags(_)) => "record a member's flags".to_owned(),
+        Ok(_) | Err(_) => format!("a command of {} B", command.len()),
     }
 }
 

@@ -11,4 +11,5 @@ mod routes;
 mod scenarios;
 mod seeds;
 mod sweep;
+mod text;
 mod timeline;

@@ -8,6 +8,7 @@ use crate::api::kv::{KvRequest, KvResponse, Range, TxnOp};
 use crate::api::{Rejection, Request, Response, Semantics};
 use crate::call::{Call, Outcome, Protocol};
 use crate::coverage::{Coverage, Goal};
+use crate::text::list;
 
 const PAGES_ARE_BOUNDED: &str = "a page ends at its limit of items or bytes";
 
@@ -103,7 +104,7 @@ fn check_messages(run: &Run<'_>, call: &Call, request: &KvRequest) -> Result<(),
     if chunks.is_empty() || states.any(starts_result) {
         Ok(())
     } else {
-        Err(call.violates(READS_FOLLOW, format!("no result of this range starts with its chunks {chunks:?}")))
+        Err(call.violates(READS_FOLLOW, format!("no result of this range starts with its chunks: {}", list(chunks))))
     }
 }
 

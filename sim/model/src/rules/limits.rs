@@ -59,7 +59,9 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violat
         let node = run.environment.node(call.node);
         match (&call.request, &call.outcome) {
             (Request::Kv(request), Outcome::Ok(_)) if exceeds_size(request, &node, false) => {
-                return Err(call.violates(REJECTS_AT_LIMIT, format!("it is too large for {node:?}")));
+                let NodeOptions { request_bytes_max, value_bytes_max, .. } = node;
+                let limits = format!("{request_bytes_max} B for a request and {value_bytes_max} B for a value");
+                return Err(call.violates(REJECTS_AT_LIMIT, format!("it exceeds its node's limits of {limits}")));
             }
             (_, Outcome::Ok(Response::Kv(response))) => coverage.add(LARGE_READS, is_large(response).into()),
             (request, Outcome::Rejected(rejection)) => match rejection {

@@ -18,12 +18,13 @@ use quorate_check::log_order::{
 };
 
 use super::{Run, auth, idempotency, kv, limits, locks, settings};
-use crate::api::{Request, Response, Semantics};
+use crate::api::{Rejection, Request, Response, Semantics};
 use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal};
 use crate::matching::assign;
 use crate::state::auth::Caller;
 use crate::state::{Context, State};
+use crate::text::first_difference;
 use crate::timeline::Timeline;
 
 const UNKNOWN_APPLIED: Goal = ("writes of unknown outcome that took effect", 200);
@@ -170,7 +171,21 @@ impl AtomicCall<'_> {
         if expected.len() > 2 {
             expected.drain(1..expected.len() - 1);
         }
-        expected.iter().map(|(index, result)| format!("\n  the model after index {index}: {result:?}")).collect()
+        expected.iter().map(|(index, result)| format!("\n  After index {index}, {}.", self.contrast(result))).collect()
+    }
+
+    /// The model's result, or only its first difference from the client's response.
+    fn contrast(&self, expected: &Result<Response, Rejection>) -> String {
+        let expected = match expected {
+            Ok(expected) => expected,
+            Err(rejection) => return format!("the model fails with {rejection}"),
+        };
+        let difference = self.call.response().and_then(|received| first_difference(received, expected));
+        match (difference, expected) {
+            (Some(difference), Response::Kv(expected)) => format!("at revision {}, {difference}", expected.revision()),
+            (Some(difference), _) => difference,
+            (None, _) => format!("the model returns {expected}"),
+        }
     }
 
     /// The violation of a completed call that has neither a state nor a step.
@@ -214,7 +229,7 @@ fn without_author(timeline: &Timeline, calls: &[AtomicCall<'_>], step: usize) ->
     };
     let step = &timeline.steps[step];
     let request = step.request.as_ref().expect("a request caused the step");
-    let explanation = format!("{request:?} was applied at index {}: {why}", step.index);
+    let explanation = format!("{request} was applied at index {}: {why}", step.index);
     Violation::new(property, explanation, same.iter().rev().take(4).map(|call| call.operation))
 }
 

@@ -10,6 +10,7 @@ use crate::coverage::Coverage;
 use crate::log::{Entry, ModelCommand};
 use crate::state::auth::Caller;
 use crate::state::{Context, State};
+use crate::text::or_none;
 use crate::timeline::{Step, Timeline};
 
 pub(super) fn replay(log: &[Entry], coverage: &mut Coverage) -> Result<Timeline, Violation> {
@@ -52,7 +53,8 @@ fn apply(state: &State, context: &Context, entry: &Entry, coverage: &mut Coverag
             let executed = state.execute(context, &Caller::Node, request);
             let expected = executed.as_ref().err();
             if expected != rejection.as_ref() {
-                let how = format!("the store's error is {rejection:?}, the model's {expected:?}");
+                let how =
+                    format!("the store's error is {}, but the model's is {}", or_none(*rejection), or_none(expected));
                 let property = limits::property_of([expected, rejection.as_ref()]);
                 return Err(Violation { property, ..deviates(entry, &how) });
             }
@@ -75,12 +77,13 @@ fn check_revisions(State { mvcc, .. }: &State, entry: &Entry) -> Result<(), Viol
     if observed == expected {
         Ok(())
     } else {
-        Err(deviates(entry, &format!("the store has the revisions {observed:?}, the model {expected:?}")))
+        let [observed, expected] = [observed, expected].map(|it| format!("{} to {}", it.start(), it.end()));
+        Err(deviates(entry, &format!("the store has the revisions {observed}, but the model has {expected}")))
     }
 }
 
 fn deviates(entry: &Entry, how: &str) -> Violation {
-    Violation::new(FOLLOWS, format!("at index {}, {how}: {:?}", entry.index, entry.command), [])
+    Violation::new(FOLLOWS, format!("index {} is {}; {how}", entry.index, entry.command), [])
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use crate::coverage::{Coverage, Goal};
 use crate::log::{Entry, ModelCommand};
 use crate::state::State;
 use crate::state::settings::BUDGET_VERSION;
+use crate::text;
 use crate::timeline::Timeline;
 
 const KEEPS_HISTORY: &str = "automatic compaction keeps the revisions within the retention";
@@ -60,7 +61,7 @@ impl Compactions {
         let retention = state.settings.retention;
         let compacted = entry.observed.compacted;
         let violation = |property, what: String| {
-            let at = format!("at index {} and {:?}, with {retention:?}", entry.index, entry.time);
+            let at = format!("at index {} and cluster time {}, with {retention}", entry.index, text::time(entry.time));
             Violation::new(property, format!("{at}, the history begins at revision {compacted}: {what}"), [])
         };
         if compacted > state.mvcc.compacted {
@@ -85,7 +86,7 @@ impl Compactions {
             self.marks.pop_front_if(|(time, _)| entry.time.saturating_sub(*time) >= period)
         {
             if revision > entry.observed.compacted {
-                return Err(format!("the store was at revision {revision} before {time:?}"));
+                return Err(format!("the store was at revision {revision} before {}", text::time(time)));
             }
         }
         Ok(())

@@ -18,6 +18,7 @@ use crate::matching::assign;
 use crate::state::State;
 use crate::state::auth::Caller;
 use crate::state::settings::Settings;
+use crate::text::or_none;
 use crate::timeline::Step;
 
 const TAKES_EFFECT: &str = "a change of the settings takes effect, or is rejected for a reason";
@@ -40,7 +41,7 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violat
         let steps = &run.timeline.steps;
         let window = run.timeline.window(change.call);
         let [first, last] = [window.start(), window.end()].map(|step| steps[*step].state.settings);
-        return Err(change.call.violates(TAKES_EFFECT, format!("the model went from {first:?} to {last:?}")));
+        return Err(change.call.violates(TAKES_EFFECT, format!("the model went from {first} to {last}")));
     }
 
     let steps = &run.timeline.steps;
@@ -50,7 +51,8 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violat
     coverage.add(CHANGED, requested.len() as u64);
     assign(requested, |_| 0..changes.len(), |step, change| changes[change].causes(step)).map_err(|step| {
         let Step { request, index, .. } = &steps[step];
-        Violation::new(NO_PHANTOM, format!("{request:?} was applied at index {index}: no client requested it"), [])
+        let request = or_none(request.as_ref());
+        Violation::new(NO_PHANTOM, format!("{request} was applied at index {index}: no client requested it"), [])
     })?;
 
     let is_requested = |step: &Step| run.calls.iter().any(|call| Some(&call.request) == step.request.as_ref());

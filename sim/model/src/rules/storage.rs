@@ -12,6 +12,7 @@ use crate::coverage::{Coverage, Goal};
 use crate::log::{Entry, ModelCommand, Observed};
 use crate::state::State;
 use crate::state::settings::BUDGET_VERSION;
+use crate::text::or_none;
 
 const COUNTS_BYTES: &str = "a store's reported size matches its data";
 const LEAVES_NO_ROWS: &str = "a revoked lease leaves no rows";
@@ -77,7 +78,7 @@ impl Storage {
         if !self.had_old_version {
             check_pace(&previous, observed, after, &events, coverage).map_err(|it| violation(STAYS_NEAR_LIMIT, it))?;
             if let Some(row) = &observed.orphaned_lease_row {
-                return Err(violation(LEAVES_NO_ROWS, format!("the row {row:?} is left")));
+                return Err(violation(LEAVES_NO_ROWS, format!("the row {row} is left")));
             }
         }
         let mut next = after.clone();
@@ -103,7 +104,8 @@ impl Storage {
         if (least..=most).contains(&observed.used_bytes) {
             Ok(())
         } else {
-            Err(format!("{} have {least:?} B, and it counts {:?}", revisions(), observed.used_bytes))
+            let [least, counted] = [least, observed.used_bytes].map(|bytes| or_none(bytes.map(|it| format!("{it} B"))));
+            Err(format!("the store counts {counted}, but the model counts {least} for the {}", revisions()))
         }
     }
 }

@@ -95,7 +95,7 @@ impl Cluster {
             ClusterRequest::AlarmDisarm(alarm) => {
                 return Ok((ClusterResponse::Alarms(next.alarms.take(alarm).into_iter().collect()), next));
             }
-            _ => unreachable!("{request:?} does not use the registry"),
+            _ => unreachable!("{request} does not use the registry"),
         }
         let members = next.members(at.nodes).into_iter().filter(|member| Some(member.id) != removed).collect();
         Ok((ClusterResponse::Members { added, members }, next))

@@ -57,7 +57,7 @@ impl State {
             Request::Lock(request) => Response::Lock(next.execute_lock(context, caller, request)?),
             Request::Auth(request) => Response::Auth(next.execute_auth(context, caller, request)?),
             Request::Settings(request) => Response::Settings(next.execute_settings(context, request)?),
-            Request::Watch(_) | Request::Cluster(_) => unreachable!("{request:?} is compound"),
+            Request::Watch(_) | Request::Cluster(_) => unreachable!("{request} is compound"),
         };
         next.mvcc.commit();
         Ok((response, next))

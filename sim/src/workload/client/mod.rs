@@ -6,6 +6,7 @@
 mod backup;
 mod etcd;
 mod exchange;
+mod quote;
 mod rest;
 
 use std::pin::pin;

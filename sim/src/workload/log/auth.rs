@@ -10,8 +10,20 @@ use crate::workload::passwords;
 
 /// `None` if no client sends such a command.
 pub(super) fn decode(command: AuthCommand, response: &Bytes) -> Option<ModelCommand> {
-    let change = match command {
-        AuthCommand::Nothing(()) => return Some(ModelCommand::Nothing),
+    if matches!(command, AuthCommand::Nothing(())) {
+        return Some(ModelCommand::Nothing);
+    }
+    let change = change(command)?;
+    let rejection = match AuthResponse::from_response(response).ok()?.accepted() {
+        Ok(_) => None,
+        Err(error) => Some(decode_error(error)?),
+    };
+    Some(ModelCommand::Request(Request::Auth(AuthRequest::Change(change)), rejection))
+}
+
+/// `None` if no client requests such a change.
+pub(super) fn change(command: AuthCommand) -> Option<Change> {
+    Some(match command {
         AuthCommand::Require(is_enabled) => Change::Enable(is_enabled),
         AuthCommand::AddUser(Password { name, hash, secret: _ }) => Change::AddUser(name, passwords::decode(&hash)?),
         AuthCommand::DeleteUser(name) => Change::DeleteUser(name),
@@ -30,12 +42,7 @@ pub(super) fn decode(command: AuthCommand, response: &Bytes) -> Option<ModelComm
             Change::RevokePermission(role, decode_permission(permission?).0)
         }
         _ => return None,
-    };
-    let rejection = match AuthResponse::from_response(response).ok()?.accepted() {
-        Ok(_) => None,
-        Err(error) => Some(decode_error(error)?),
-    };
-    Some(ModelCommand::Request(Request::Auth(AuthRequest::Change(change)), rejection))
+    })
 }
 
 fn decode_permission(permission: auth::Permission) -> Permission {

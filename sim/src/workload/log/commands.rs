@@ -40,20 +40,23 @@ pub(super) fn decode(command: &Bytes, response: &Bytes) -> Option<Vec<ModelComma
         }
 
         // Settings and members.
-        KvCommand::SetLimits(Settings { quota_bytes, txn_ops_max, work_max: Work { rows, bytes }, .. }) => {
-            let txn_ops_max = txn_ops_max.into();
-            let limits = settings::Limits { quota_bytes, txn_ops_max, txn_rows_max: rows, txn_bytes_max: bytes };
-            requested(Request::Settings(limits.into()))
-        }
-        KvCommand::SetRetention(Retention { seconds, bytes }) => {
-            requested(Request::Settings(settings::Retention { keep_seconds: seconds, keep_bytes: bytes }.into()))
-        }
+        KvCommand::SetLimits(settings) => requested(Request::Settings(limits(settings).into())),
+        KvCommand::SetRetention(kept) => requested(Request::Settings(retention(kept).into())),
         // All nodes of a run have the same flags, so the model's limits must stay as they are.
         KvCommand::RecordFlags(_) => vec![ModelCommand::Nothing],
         KvCommand::SetMembers(registry) => vec![ModelCommand::SetMembers(cluster::registry(registry)?)],
         KvCommand::RecordBackup(_) | KvCommand::AddUsage { .. } => vec![ModelCommand::Nothing],
         _ => return None,
     })
+}
+
+pub(super) fn limits(settings: Settings) -> settings::Limits {
+    let Settings { quota_bytes, txn_ops_max, work_max: Work { rows, bytes }, .. } = settings;
+    settings::Limits { quota_bytes, txn_ops_max: txn_ops_max.into(), txn_rows_max: rows, txn_bytes_max: bytes }
+}
+
+pub(super) fn retention(Retention { seconds, bytes }: Retention) -> settings::Retention {
+    settings::Retention { keep_seconds: seconds, keep_bytes: bytes }
 }
 
 /// `None` if no command of a client gets this error.

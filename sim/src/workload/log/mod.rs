@@ -46,7 +46,9 @@ pub(super) fn decode(log: &RunLog, restored: Option<u64>) -> Result<Vec<Entry>, 
                 return Err(Violation::new(FOLLOWS, what, []));
             }
             Some(committed) => wrappers::decode(&committed.command, &committed.response).ok_or_else(|| {
-                Violation::new(NO_PHANTOM, format!("no client sends the command at {at}: {:?}", committed.command), [])
+                let command = describe_command(&committed.command);
+                let response = describe_response(&committed.response);
+                Violation::new(NO_PHANTOM, format!("no client sends the command at {at}: {command} → {response}"), [])
             })?,
             None => {
                 Kv.on_deadline(&context, &mut state);

@@ -207,6 +207,26 @@ fn no_source_file_has_forbidden_code() {
     assert!(found.is_empty(), "{} places:\n{}", found.len(), found.join("\n"));
 }
 
+/// A [`Rule`] cannot say this, because it ignores string literals.
+#[test]
+fn debug_output_is_forbidden_in_the_servers_violations() {
+    const FOLDERS: [&str; 3] = ["sim/model/src/rules/", "sim/src/workload/client/", "sim/src/workload/log/"];
+    const DEBUG_FORMATS: [&str; 3] = [":?}", ":#?}", ":x?}"];
+    let sources = sources();
+    let mut found = Vec::new();
+    for folder in FOLDERS {
+        let files: Vec<_> =
+            sources.iter().filter(|(name, _)| name.starts_with(folder) && !is_test_file(name)).collect();
+        assert!(!files.is_empty(), "{folder} has no files");
+        for (name, source) in files {
+            let lines = (1..).zip(without_unit_tests(source).lines());
+            let with_debug = lines.filter(|(_, line)| DEBUG_FORMATS.iter().any(|format| line.contains(format)));
+            found.extend(with_debug.map(|(number, _)| format!("{name}:{number}")));
+        }
+    }
+    assert!(found.is_empty(), "failures are sentences: use `Display` from sim/model/src/text in\n{}", found.join("\n"));
+}
+
 /// A rule whose folder has moved would pass without checking anything.
 #[test]
 fn every_path_in_a_rule_exists() {

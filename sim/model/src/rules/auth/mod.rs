@@ -21,6 +21,7 @@ use crate::api::{Rejection, Request, Semantics};
 use crate::call::{Call, Outcome, Protocol};
 use crate::coverage::{Coverage, Goal};
 use crate::state::auth::{Caller, Requirement};
+use crate::text::joined;
 use crate::timeline::Step;
 
 const NEEDS_PERMISSION: &str = "every served request is authorized";
@@ -168,7 +169,8 @@ fn check_served(run: &Run<'_>, call: &Call, coverage: &mut Coverage) -> Result<(
         Credential::Token(_) if !errors.contains(&Rejection::PermissionDenied) => {
             call.violates(ENDS, "the token was never issued, or was revoked, or had expired")
         }
-        _ => call.violates(NEEDS_PERMISSION, format!("no state during the call permits it to {callers:?}")),
+        _ => call
+            .violates(NEEDS_PERMISSION, format!("no state during the call permits it to {}", joined(&callers, " or "))),
     })
 }
 
@@ -184,7 +186,7 @@ fn check_denied(run: &Run<'_>, call: &Call, why: Rejection, coverage: &mut Cover
     let is_for_token = why == Rejection::Unauthenticated && matches!(call.credential, Credential::Token(_));
     let is_denied_by_store = deciding(run, call).iter().any(|step| callers.iter().any(|caller| denies(step, caller)));
     if !is_denied_by_store && !is_denied_by_api(run, call) {
-        let explanation = format!("no state during the call denies it to {callers:?}");
+        let explanation = format!("no state during the call denies it to {}", joined(&callers, " or "));
         return Err(call.violates(if is_for_token { LIVES } else { HAS_A_REASON }, explanation));
     }
     coverage.add(EXPIRED_TOKENS, (is_for_token && expiry(run, call) == Expiry::Certain).into());

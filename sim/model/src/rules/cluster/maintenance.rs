@@ -13,6 +13,7 @@ use crate::coverage::{Coverage, Goal};
 use crate::state::State;
 use crate::state::cluster::Nodes;
 use crate::state::settings::OVERHEAD_BYTES;
+use crate::text::{contents_difference, list};
 
 pub(super) const BACKUP_IS_COMPLETE: &str = "a backup is complete and up to date";
 pub(super) const HASHES_AGREE: &str = "hashes of the same revision and compaction are equal";
@@ -42,13 +43,27 @@ pub(super) fn check(calls: &[ClusterCall<'_>], coverage: &mut Coverage) -> Resul
             _ => call.states().collect(),
         };
         if !states.iter().any(|state| describes(call, result, state)) {
-            let indexes = [call.steps.start(), call.steps.end()].map(|step| call.run.timeline.steps[*step].index);
-            let last = states.last().map(|state| (contents(state), state.mvcc.compacted, &state.cluster.alarms));
-            return Err(call.call.violates(property, format!("it ran between the indexes {indexes:?}: {last:?}")));
+            let [first, last] = [call.steps.start(), call.steps.end()].map(|step| call.run.timeline.steps[*step].index);
+            let model = states.last().map_or_else(|| "its index is outside them".to_owned(), |it| contrast(result, it));
+            return Err(call
+                .call
+                .violates(property, format!("it ran between the indexes {first} and {last}, and {model}")));
         }
     }
     check_recovery(calls)?;
     compare_hashes(calls, coverage)
+}
+
+/// What the model has, for a result that does not describe this state.
+fn contrast(result: Result<&ClusterResponse, Rejection>, state: &State) -> String {
+    let expected = contents(state);
+    if let Ok(ClusterResponse::Backup { contents: received, .. }) = result
+        && let Some(difference) = contents_difference(received, &expected)
+    {
+        return difference;
+    }
+    let alarms = list(&state.cluster.alarms);
+    format!("the model has {expected}, history since revision {}, alarms: {alarms}", state.mvcc.compacted)
 }
 
 fn describes(call: &ClusterCall<'_>, result: Result<&ClusterResponse, Rejection>, state: &State) -> bool {

@@ -9,6 +9,7 @@ use crate::api::Rejection;
 use crate::api::cluster::{ClusterRequest, ClusterResponse, member_id};
 use crate::rules::Run;
 use crate::state::cluster::{Nodes, node_of};
+use crate::text::{configurations, list};
 
 pub(super) const FOLLOWS_RAFT: &str = "a response about nodes matches a configuration during the call";
 pub(super) const LEADER_LEADS: &str = "a node that is reported as the leader was elected";
@@ -25,11 +26,12 @@ pub(super) fn check(run: &Run<'_>, calls: &[ClusterCall<'_>]) -> Result<(), Viol
             _ => None,
         };
         if leader.is_some_and(|leader| !call.leaders().any(|node| member_id(node) == leader)) {
-            let leaders: Vec<_> = call.leaders().map(|node| (node, member_id(node))).collect();
-            return Err(call.call.violates(LEADER_LEADS, format!("the leaders and their member ids were {leaders:?}")));
+            let leaders = list(call.leaders().map(|node| format!("{node:016x} (member {:016x})", member_id(node))));
+            return Err(call.call.violates(LEADER_LEADS, format!("the leaders were {leaders}")));
         }
         if !is_justified(call, result) {
-            return Err(call.call.violates(FOLLOWS_RAFT, format!("the configurations were {:?}", call.configurations)));
+            let nodes = configurations(&call.configurations);
+            return Err(call.call.violates(FOLLOWS_RAFT, format!("the nodes were {nodes}")));
         }
     }
     Ok(())

@@ -10,6 +10,7 @@ use crate::call::Outcome;
 use crate::matching::assign;
 use crate::rules::Run;
 use crate::state::cluster::{Cluster, Surroundings, node_of};
+use crate::text;
 
 pub(super) const NOTHING_LOST: &str = "a list of members and alarms shows the last change of each";
 pub(super) const CHANGE_IS_REQUESTED: &str = "members and alarms change only as a client requests";
@@ -40,7 +41,8 @@ pub(super) fn check(run: &Run<'_>, calls: &[ClusterCall<'_>]) -> Result<(), Viol
         let ClusterCall { call, steps, configurations, .. } = calls[call];
         let first = registry(*steps.start());
         let last = registry(*steps.end());
-        call.violates(NOTHING_LOST, format!("the registry went from {first:?} to {last:?}, with {configurations:?}"))
+        let nodes = text::configurations(configurations);
+        call.violates(NOTHING_LOST, format!("the registry went from {first} to {last}, and the nodes were {nodes}"))
     })?;
 
     let configurations = &run.environment.raft.configurations;
@@ -51,7 +53,7 @@ pub(super) fn check(run: &Run<'_>, calls: &[ClusterCall<'_>]) -> Result<(), Viol
         let index = steps[step].index;
         let before = registry(step - 1);
         let after = registry(step);
-        Violation::new(CHANGE_IS_REQUESTED, format!("index {index} changes {before:?} to {after:?}"), [])
+        Violation::new(CHANGE_IS_REQUESTED, format!("index {index} changes the registry from {before} to {after}"), [])
     })
 }
 

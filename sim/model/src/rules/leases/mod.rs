@@ -18,6 +18,7 @@ use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal};
 use crate::log::{Entry, ModelCommand};
 use crate::state::State;
+use crate::text::{joined, time};
 use crate::timeline::Step;
 
 const NEVER_EARLY: &str = "a lease does not expire before its TTL";
@@ -60,7 +61,7 @@ pub(super) fn expire(state: &mut State, tick: &Entry, coverage: &mut Coverage) -
     let mut is_postponing = false;
     for lease in leases {
         let violation = |property, what| {
-            let explanation = format!("the tick at index {}, {:?}, {what} {lease:?}", tick.index, tick.time);
+            let explanation = format!("the tick at index {} and {} {what} {lease}", tick.index, time(tick.time));
             Err(Violation::new(property, explanation, []))
         };
         match (left.remove(&lease.id), lease.expiry <= tick.time) {
@@ -111,7 +112,8 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violat
     for call in run.calls {
         if let (Request::Lease(LeaseRequest::KeepAlive { ids }), Outcome::Ok(_)) = (&call.request, &call.outcome) {
             if !call.messages.iter().map(|(_, response)| renewed_id(response)).eq(ids.iter().copied().map(Some)) {
-                return Err(call.violates(RESPONDS_IN_ORDER, format!("it received {:?}", call.messages)));
+                let received = joined(call.messages.iter().map(|(_, message)| message), "; ");
+                return Err(call.violates(RESPONDS_IN_ORDER, format!("it received {received}")));
             }
             coverage.add(BATCHED, (ids.len() > 1).into());
         }
@@ -171,7 +173,7 @@ fn check_overdue(write: &Write<'_>, writes: &[Write<'_>]) -> Result<(), Violatio
             && later.last.state.leases.get(lease.id) == Some(lease)
     });
     late.map_or(Ok(()), |Write { call, last, .. }| {
-        let explanation = format!("{lease:?} was overdue at index {}, and still exists at {}", first.index, last.index);
+        let explanation = format!("{lease} was overdue at index {}, and still exists at {}", first.index, last.index);
         Err(call.violates(NOT_LATE, explanation))
     })
 }

@@ -9,6 +9,7 @@ use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal};
 use crate::rules::Run;
 use crate::state::locks::read_queue;
+use crate::text::or_none;
 
 pub(super) const OBSERVES_ALL: &str = "an observer sees every holder once and in order";
 
@@ -32,20 +33,21 @@ pub(super) fn check(run: &Run<'_>, call: &Call, name: &ByteString, coverage: &mu
         let steps = &run.timeline.steps[start..=run.timeline.until(*received_ns)];
         let now = &steps[steps.len() - 1].state.mvcc;
         if !(from..=now.revision).contains(revision) || previous == Some(kv) {
-            return Err(call.violates(OBSERVES_ALL, format!("{message:?} is repeated or out of order")));
+            return Err(call.violates(OBSERVES_ALL, format!("it received {message} again or out of order")));
         }
         if leader(*revision) != Some(kv) {
-            return Err(call.violates(HOLDER_IS_FIRST, format!("{message:?}: it was {:?}", leader(*revision))));
+            let leader = or_none(leader(*revision));
+            return Err(call.violates(HOLDER_IS_FIRST, format!("it received {message}, but the leader was {leader}")));
         }
         let mut since = steps.iter().filter(|step| step.state.mvcc.revision >= *revision);
         if !since.any(|step| is_permitted(run, call, step, read_queue(name))) {
-            return Err(call.violates(PERMITTED, format!("it received {message:?}")));
+            return Err(call.violates(PERMITTED, format!("it received {message}")));
         }
         // An observer that a compaction has overtaken continues with the current leader.
         let between = mvcc.revisions_from(from).map(|it| it.number).take_while(|number| number < revision);
         let missed = between.filter_map(leader).find(|it| previous.is_some_and(|previous| *it != previous));
         if let Some(missed) = missed.filter(|_| now.compacted <= from) {
-            return Err(call.violates(OBSERVES_ALL, format!("it missed {missed:?} before {message:?}")));
+            return Err(call.violates(OBSERVES_ALL, format!("it missed {missed} before {message}")));
         }
         from = *revision;
         previous = Some(kv);

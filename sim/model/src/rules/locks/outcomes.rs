@@ -10,6 +10,7 @@ use crate::api::{Rejection, Request};
 use crate::call::Outcome;
 use crate::coverage::{Coverage, Goal};
 use crate::state::locks::read_queue;
+use crate::text::{joined, list, or_none};
 use crate::timeline::Step;
 
 pub(super) const ENTRY_IS_OWN: &str = "a holder's entry has the value and the lease of its request";
@@ -69,7 +70,8 @@ fn check_grant(attempt: Attempt<'_>, response: &LockResponse, coverage: &mut Cov
     let Some(&(granted, entry)) = holding.first() else {
         let mut holders: Vec<_> = window.iter().map(holder).collect();
         holders.dedup();
-        return Err(call.violates(HOLDER_IS_FIRST, format!("the oldest keys were {holders:?}")));
+        let holders = joined(holders.into_iter().map(or_none), ", then ");
+        return Err(call.violates(HOLDER_IS_FIRST, format!("the oldest key was {holders}")));
     };
     if !holding.iter().any(|(step, _)| is_permitted(run, call, step, read_queue(&request.name)))
         || !window.iter().any(|step| is_permitted(run, call, step, attempt.enqueue()))
@@ -95,7 +97,7 @@ fn check_grant(attempt: Attempt<'_>, response: &LockResponse, coverage: &mut Cov
         })
     };
     if !window.iter().any(is_own) {
-        return Err(call.violates(ENTRY_IS_OWN, format!("the entry is {entry:?}")));
+        return Err(call.violates(ENTRY_IS_OWN, format!("the entry is {entry}")));
     }
 
     let before = window.iter().take_while(|step| step.index < granted.index).last();
@@ -125,7 +127,7 @@ fn check_timeout(attempt: Attempt<'_>, token: i64, waited_ms: u64) -> Result<(),
         return Err(call.violates(JUSTIFIED, "it saw no other holder with this token"));
     }
     match left_behind(attempt, &window[window.len() - 1]) {
-        Some(kv) => Err(call.violates(LEAVES_QUEUE, format!("{kv:?} still exists"))),
+        Some(kv) => Err(call.violates(LEAVES_QUEUE, format!("{kv} still exists"))),
         None => Ok(()),
     }
 }
@@ -171,7 +173,7 @@ fn check_progress(attempt: Attempt<'_>, coverage: &mut Coverage) -> Result<(), V
     let is_stuck = |ns| !is_starting && call.completed_ns - call.sent_ns >= ns && queue(ns) == queue(0);
     let is_free = matches!(queue(0)[..], [kv] if is_own(kv));
     if call.outcome != Outcome::Closed || is_stuck(if is_free { WAKES_WITHIN_NS } else { ADVANCES_WITHIN_NS }) {
-        return Err(call.violates(GETS_FREE_LOCK, format!("the queue was {:?}", queue(0))));
+        return Err(call.violates(GETS_FREE_LOCK, format!("the queue was {}", list(queue(0)))));
     }
     // Only a client that disconnects early leaves its entry enough of the run to go.
     if call.completed_ns - call.sent_ns >= WAKES_WITHIN_NS {
@@ -180,7 +182,7 @@ fn check_progress(attempt: Attempt<'_>, coverage: &mut Coverage) -> Result<(), V
     let Some(kv) = left_behind(attempt, ago(FIRST_MOMENT_NS)) else { return Ok(()) };
     coverage.count(ABANDONED_AFTER_FAULTS);
     if run.timeline.last().mvcc.keys().contains_key(&kv.key) {
-        return Err(call.violates(LEAVES_QUEUE, format!("{kv:?} exists at the end of the run")));
+        return Err(call.violates(LEAVES_QUEUE, format!("{kv} exists at the end of the run")));
     }
     Ok(())
 }

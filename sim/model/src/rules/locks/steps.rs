@@ -37,7 +37,7 @@ pub(in crate::rules) fn removed_holder(run: &Run<'_>, step: usize) -> Option<Vio
     let owners = Attempt::all(run).filter(|it| it.may_own(&before.state, kv) && is_first(it));
     let operations: Vec<_> =
         owners.filter(|it| it.call.sent_ns <= after.applied_ns).map(|it| it.call.operation).collect();
-    let explanation = format!("index {} removed {kv:?}", after.index);
+    let explanation = format!("index {} removed {kv}", after.index);
     (!operations.is_empty()).then(|| Violation::new(HOLDER_STAYS, explanation, operations.into_iter().rev().take(4)))
 }
 

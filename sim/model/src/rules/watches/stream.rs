@@ -13,6 +13,7 @@ use crate::api::{KeyRange, Rejection};
 use crate::call::Outcome;
 use crate::coverage::{Coverage, Goal};
 use crate::state::{HISTORY_VERSION, KEY_BYTES_MAX};
+use crate::text::or_none;
 
 pub(super) const ANSWERS_REQUESTS: &str = "a watch stream responds to each request correctly, and in order";
 pub(super) const STARTS_NOW: &str = "a watch is created at a current revision, after its client's last write";
@@ -139,7 +140,7 @@ impl<'a> StreamChecker<'a> {
                 let needs_event = context.request.until == Until::Event || lacks_progress;
                 let is_waiting = needs_event && self.watchers.values().any(is_idle);
                 require(is_waiting && call.outcome == Outcome::Closed, MAKES_PROGRESS, || {
-                    format!("its last response is {:?}", call.messages.last())
+                    format!("the last that it got is {}", or_none(call.messages.last().map(|(_, message)| message)))
                 })
             }
         }
@@ -155,7 +156,7 @@ impl<'a> StreamChecker<'a> {
         };
         let unfinished = std::mem::replace(&mut self.unfinished, receiver.filter(|_| is_fragment));
         require(unfinished.is_none() || unfinished == receiver, WHOLE_REVISIONS, || {
-            format!("watcher {unfinished:?} waits for a fragment")
+            format!("watcher {} waits for a fragment", or_none(unfinished))
         })
     }
 
@@ -197,14 +198,14 @@ impl<'a> StreamChecker<'a> {
         let (create, error) = self.answer_create()?;
         let start = if let WatchStream::Rest(watch) = &context.request.stream { watch.start() } else { None };
         let error = error.or(start.filter(|start| start.revision > revision).map(|_| Rejection::FutureRevision));
-        require(error.is_none(), ANSWERS_REQUESTS, || format!("{create:?} must get {error:?}"))?;
+        require(error.is_none(), ANSWERS_REQUESTS, || format!("{create} must fail with {}", or_none(error)))?;
 
         let mut expected = create.watch_id;
         if expected == 0 {
             expected = (self.next_id..).find(|id| !self.ids.contains(id)).expect("some id is free");
             self.next_id = expected + 1;
         }
-        require(id == expected, ANSWERS_REQUESTS, || format!("{create:?} must get the id {expected}"))?;
+        require(id == expected, ANSWERS_REQUESTS, || format!("{create} must get the id {expected}"))?;
 
         let steps = &context.run.timeline.steps;
         let own = context.own_revision(at_ns);
@@ -220,7 +221,7 @@ impl<'a> StreamChecker<'a> {
             ));
         };
         require(context.authorizes(context.steps(created, at_ns), &create.range, Ok(())), EVENT_IS_AUTHORIZED, || {
-            format!("the client may not read {:?}", create.range)
+            format!("the client may not read {}", create.range)
         })?;
         self.ids.insert(id);
         let skipped = start.map_or(0, |start| start.events);
@@ -236,7 +237,10 @@ impl<'a> StreamChecker<'a> {
             None if why == Rejection::TooManyWatchers => self.ids.len() >= WATCHERS_MIN && context.has_little_memory(),
             None => context.authorizes(context.steps(context.first, at_ns), &create.range, Err(why)),
         };
-        require(is_justified, ANSWERS_REQUESTS, || format!("the error of {create:?} is {error:?}"))
+        require(is_justified, ANSWERS_REQUESTS, || match error {
+            Some(error) => format!("{create} must fail with {error}"),
+            None => format!("nothing justifies refusing {create}"),
+        })
     }
 
     fn progress(&mut self, at_ns: u64, revision: i64) -> Checked {
@@ -269,7 +273,7 @@ impl<'a> StreamChecker<'a> {
         let is_too_large =
             why == Rejection::ResponseTooLarge && !watcher.create.fragment && context.has_little_memory();
         require(is_revoked || is_too_large, ENDS_ON_REVOKE, || {
-            format!("nothing justifies canceling {:?}", watcher.create)
+            format!("nothing justifies canceling {}", watcher.create)
         })?;
         self.coverage.add(REVOKED, is_revoked.into());
         self.watchers.remove(&id);
@@ -303,7 +307,7 @@ impl<'a> StreamChecker<'a> {
 }
 
 fn next_is(request: &Option<StreamRequest>) -> String {
-    format!("the next request is {request:?}")
+    request.as_ref().map_or_else(|| "no request is open".to_owned(), |it| format!("the next request is to {it}"))
 }
 
 /// The watcher of a REST stream. Each of its events is a fragment, except the last of a revision.

@@ -4,6 +4,7 @@
 use super::context::{Checked, WatchContext, require};
 use crate::api::kv::Event;
 use crate::api::watch::{Create, EventId};
+use crate::text::{or_none, value_difference};
 use crate::timeline::Step;
 
 pub(super) const DELIVERS_CHANGES: &str = "a watch delivers every event from its start revision, once and in order";
@@ -98,16 +99,21 @@ impl<'a> Watcher<'a> {
         for event in events {
             let due = self.pending.pop();
             let is_due = due.is_some_and(|due| self.is_same(due, event)) && event.revision <= revision;
-            require(is_due, DELIVERS_CHANGES, || format!("the next event of {:?} is {due:?}", self.create))?;
+            require(is_due, DELIVERS_CHANGES, || {
+                let place = value_difference(due.and_then(|due| due.kv.as_ref()), event.kv.as_ref());
+                format!("{} got {event}, but its next event is {}{place}", self.create, or_none(due))
+            })?;
             self.next = event.revision;
         }
         let rest = self.due().filter(|due| due.revision == self.next);
         // The last fragment of etcd's API may be empty, but REST marks the last event.
         let may_be_fragment = self.create.fragment && (rest.is_some() || !self.context.is_rest());
         let is_whole = if is_fragment { may_be_fragment } else { rest.is_none() };
-        require(is_whole, WHOLE_REVISIONS, || format!("the rest of the revision for {:?} is {rest:?}", self.create))?;
+        require(is_whole, WHOLE_REVISIONS, || {
+            format!("the rest of the revision for {} is {}", self.create, or_none(rest))
+        })?;
         require(self.is_permitted_since(self.next, at_ns), EVENT_IS_AUTHORIZED, || {
-            format!("the client may not read {:?} since revision {}", self.create.range, self.next)
+            format!("the client may not read {} since revision {}", self.create.range, self.next)
         })?;
         self.next += i64::from(!is_fragment);
         self.is_unfinished = is_fragment;
@@ -119,13 +125,18 @@ impl<'a> Watcher<'a> {
         let has_started = self.context.is_rest() || revision >= self.create.start_revision;
         let is_true = has_started && revision + 1 >= self.next && self.due().is_none_or(|due| due.revision > revision);
         require(is_true, PROGRESS_IS_TRUE, || {
-            format!("the next revision of {:?} is {}, and its next event {:?}", self.create, self.next, self.due())
+            format!(
+                "the next revision of {} is {}, and its next event is {}",
+                self.create,
+                self.next,
+                or_none(self.due())
+            )
         })?;
         self.next = revision + 1;
         self.progress.push(revision);
         let earlier = self.progress.iter().rev().nth(UNAUTHORIZED_PROGRESS_MAX);
         require(earlier.is_none_or(|earlier| self.is_permitted_since(*earlier, at_ns)), ENDS_ON_REVOKE, || {
-            format!("the client may not read {:?} since revision {earlier:?}", self.create.range)
+            format!("the client may not read {} since revision {}", self.create.range, or_none(earlier))
         })
     }
 
@@ -137,7 +148,9 @@ impl<'a> Watcher<'a> {
         let is_here = id.next_revision() == self.next
             && (id.events == 0 || after == self.due().filter(|due| due.revision == id.revision))
             && (id.events > 0 || !self.is_unfinished);
-        require(is_here, DELIVERS_CHANGES, || format!("the next revision is {}, with {:?}", self.next, self.due()))
+        require(is_here, DELIVERS_CHANGES, || {
+            format!("the next revision is {}, and the next event is {}", self.next, or_none(self.due()))
+        })
     }
 
     pub(super) fn compacted(&self, at_ns: u64, compact_revision: i64) -> Checked {
@@ -146,7 +159,9 @@ impl<'a> Watcher<'a> {
 
     /// Checks the revision of any response.
     fn check_revision(&self, at_ns: u64, revision: i64) -> Checked {
-        require(!self.started_too_late(), COMPACTED_IS_GONE, || format!("the start of {:?} is gone", self.create))?;
+        require(!self.started_too_late(), COMPACTED_IS_GONE, || {
+            format!("the start revision of {} is compacted", self.create)
+        })?;
         let applied = self.context.revision_at(at_ns);
         require(revision <= applied, PROGRESS_IS_TRUE, || format!("no replica is beyond revision {applied}"))
     }

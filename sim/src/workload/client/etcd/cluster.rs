@@ -176,5 +176,5 @@ async fn probe(exchange: &Exchange, method: Method, request: Message) -> Result<
 }
 
 fn unexpected(response: &Fields) -> Outcome {
-    Outcome::Unexpected(format!("{response:?}"))
+    Outcome::Unexpected(response.to_string())
 }

@@ -8,6 +8,7 @@ use model::api::kv::{
 };
 use model::api::{KeyRange, Rejection, Response};
 use model::call::{Outcome, Protocol};
+use model::text::or_none;
 use openraft_rt::AsyncRuntime;
 use quorate_sim::platform::SimRuntime;
 
@@ -83,7 +84,7 @@ async fn send_malformed(exchange: &Exchange, malformed: Malformed) -> Outcome {
         Malformed::Rest { .. } => unreachable!("only REST has this request"),
     };
     match call(exchange, method, message).await {
-        Ok(response) => Outcome::Unexpected(format!("{response:?}")),
+        Ok(response) => Outcome::Unexpected(response.to_string()),
         // etcd has this error for it, too.
         Err(Outcome::Rejected(Rejection::KeyNotFound)) if method == TXN => Outcome::Rejected(Rejection::Malformed),
         Err(outcome) => outcome,
@@ -97,7 +98,7 @@ fn check_header(exchange: &Exchange, response: &Fields) -> Result<(), Outcome> {
             && header.uint((2, "member_id")) != 0
             && header.uint((4, "raft_term")) != 0
     });
-    if is_valid { Ok(()) } else { Err(Outcome::Unexpected(format!("the header is {header:?}"))) }
+    if is_valid { Ok(()) } else { Err(Outcome::Unexpected(format!("the header is {}", or_none(header)))) }
 }
 
 fn keys(range: &KeyRange) -> Message {

@@ -1,11 +1,16 @@
 //! etcd's messages without a schema: each field is named by its number and its name where it is used. So one client
 //! speaks both protobuf and the gateway's JSON, and a wrong number or name on either side is detected.
 
+use std::fmt;
+
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::{Buf, Bytes};
 use model::api::ByteString;
+use model::text::list;
 use prost::encoding::{decode_varint, encode_varint};
 use serde_json::{Map, Value};
+
+use crate::workload::client::quote;
 
 /// A field's number in protobuf, and its name in JSON.
 pub(super) type Field = (u32, &'static str);
@@ -138,14 +143,23 @@ pub(super) enum Fields {
 }
 
 impl Fields {
-    pub(super) fn from_protobuf(mut bytes: Bytes) -> Self {
+    pub(super) fn from_protobuf(bytes: Bytes) -> Self {
+        Self::parse_protobuf(bytes).expect("a message has only varints and length-delimited fields, all complete")
+    }
+
+    fn parse_protobuf(mut bytes: Bytes) -> Option<Self> {
         let mut fields = Vec::new();
         while bytes.has_remaining() {
-            let [key, value] = [(); 2].map(|()| decode_varint(&mut bytes).expect("a varint"));
-            assert!([VARINT, LENGTH_DELIMITED].contains(&(key & 7)), "etcd's messages have no other wire types");
-            fields.push(((key >> 3) as u32, value, bytes.split_to(if key & 7 == VARINT { 0 } else { value as usize })));
+            let key = decode_varint(&mut bytes).ok()?;
+            let value = decode_varint(&mut bytes).ok()?;
+            let len = match key & 7 {
+                VARINT => 0,
+                LENGTH_DELIMITED if value <= bytes.len() as u64 => value as usize,
+                _ => return None,
+            };
+            fields.push(((key >> 3) as u32, value, bytes.split_to(len)));
         }
-        Self::Protobuf(fields)
+        Some(Self::Protobuf(fields))
     }
 
     pub(super) fn int(&self, (number, name): Field) -> i64 {
@@ -218,5 +232,26 @@ impl Fields {
                 value => vec![json(value)],
             },
         }
+    }
+}
+
+/// Protobuf has no names, so its fields are shown with their numbers.
+impl fmt::Display for Fields {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let fields = match self {
+            Self::Json(json) => return f.write_str(&quote::gateway(json)),
+            Self::Protobuf(fields) => fields,
+        };
+        let field = |(number, varint, bytes): &(u32, u64, Bytes)| {
+            // Without a schema, a nested message shows in its first byte: the tags of fields 1 to 3 are not printable.
+            let nested =
+                bytes.first().filter(|tag| tag.is_ascii_control()).and_then(|_| Self::parse_protobuf(bytes.clone()));
+            match nested {
+                Some(nested) => format!("field {number}: {nested}"),
+                None if bytes.is_empty() => format!("field {number}: {varint}"),
+                None => format!("field {number}: {}", ByteString::from(bytes)),
+            }
+        };
+        write!(f, "({})", list(fields.iter().map(field)))
     }
 }

@@ -81,7 +81,7 @@ impl Responses<'_> {
                 Some(Err(_)) => return Err(Outcome::Unknown),
                 None if is_grpc => return self.status().map(|()| None),
                 None if self.buffer.trim_ascii().is_empty() => return Ok(None),
-                None => return Err(Outcome::Unexpected(format!("not JSON: {:?}", self.buffer))),
+                None => return Err(Outcome::Unexpected(format!("not JSON: {}", self.buffer.escape_ascii()))),
             }
         }
     }

@@ -94,7 +94,7 @@ fn encode(request: &StreamRequest) -> Message {
 }
 
 fn decode(exchange: &Exchange, fields: &Fields) -> Result<WatchResponse, Outcome> {
-    let unexpected = || Outcome::Unexpected(format!("{fields:?}"));
+    let unexpected = || Outcome::Unexpected(fields.to_string());
     let id = fields.int((2, "watch_id"));
     let revision = fields.revision();
     let compact_revision = fields.int((5, "compact_revision"));

@@ -5,6 +5,7 @@ use model::call::Outcome;
 use serde_json::Value;
 
 use crate::workload::client::exchange::Exchange;
+use crate::workload::client::quote;
 
 /// The status, the type, and a part of the detail if the type has several meanings.
 const REJECTIONS: &[(u64, &str, &str, Rejection)] = &[
@@ -65,6 +66,6 @@ pub(super) fn outcome_of(exchange: &Exchange, problem: &Value) -> Outcome {
         (None, 429 | 503 | 504, "not-applied") => Outcome::NotApplied,
         (None, 503 | 504, "unknown") => Outcome::Unknown,
         (None, 429 | 503 | 504, "") if !exchange.request.is_write() => Outcome::NotApplied,
-        _ => Outcome::Unexpected(problem.to_string()),
+        _ => Outcome::Unexpected(quote::rest(problem)),
     }
 }

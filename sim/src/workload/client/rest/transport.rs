@@ -15,6 +15,7 @@ use tower::ServiceExt;
 
 use super::errors::outcome_of;
 use crate::workload::client::exchange::Exchange;
+use crate::workload::client::quote;
 use crate::workload::server::Server;
 
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
@@ -64,7 +65,7 @@ impl Reply {
     }
 
     pub(super) fn unexpected(&self) -> Outcome {
-        Outcome::Unexpected(format!("{}: {}", self.status, String::from_utf8_lossy(&self.body)))
+        Outcome::Unexpected(format!("{}: {}", self.status, quote::rest_body(&self.body)))
     }
 }
 

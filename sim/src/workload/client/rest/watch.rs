@@ -8,12 +8,14 @@ use model::api::kv::Event;
 use model::api::watch::{EventId, Malformed, RestWatch, Until, WatchRequest, WatchResponse, WatchStream};
 use model::api::{Rejection, Response};
 use model::call::Outcome;
+use model::text::{joined, or_none};
 use serde_json::Value;
 
 use super::errors::outcome_of;
 use super::kv::key_value;
 use super::transport::{Url, encoded};
 use crate::workload::client::exchange::{Exchange, pause};
+use crate::workload::client::quote;
 
 pub(super) fn supports(request: &WatchRequest) -> bool {
     matches!(request.stream, WatchStream::Rest(_))
@@ -28,7 +30,8 @@ pub(super) async fn send(exchange: &Exchange, request: &WatchRequest) -> Result<
     }
     let content_type = if watch.is_event_stream { "text/event-stream" } else { "application/x-ndjson" };
     if head.headers.get("content-type").is_none_or(|it| it != content_type) {
-        return Err(Outcome::Unexpected(format!("{:?}", head.headers)));
+        let received = head.headers.get("content-type").map(|it| it.as_bytes().escape_ascii());
+        return Err(Outcome::Unexpected(format!("the content type is {}, not {content_type}", or_none(received))));
     }
     let mut buffer = BytesMut::new();
     let mut current = 0;
@@ -88,7 +91,10 @@ fn take_message(buffer: &mut BytesMut, is_event_stream: bool) -> Option<String> 
 
 /// A message, and its id if it is a server-sent event.
 fn parse(exchange: &Exchange, watch: &RestWatch, text: &str) -> Result<(WatchResponse, Option<EventId>), Outcome> {
-    let unexpected = || Outcome::Unexpected(text.to_owned());
+    let unexpected = || {
+        let lines = text.lines().map(|line| quote::rest_body(line.trim_start_matches("data:").as_bytes()));
+        Outcome::Unexpected(joined(lines, "; "))
+    };
     let (id, data) = if watch.is_event_stream { parse_event(text).ok_or_else(unexpected)? } else { (None, text) };
     let json: Value = serde_json::from_str(data).map_err(|_| unexpected())?;
     if json["type"] == "error" && id.is_none() {
