@@ -58,9 +58,9 @@ pub enum Outcome {
 }
 
 impl Call {
-    /// A violation by this call.
+    /// A violation by this call. The explanation has its own line, because a report shortens long lines.
     pub fn violates(&self, property: &'static str, explanation: impl fmt::Display) -> Violation {
-        Violation::new(property, format!("{self}; {explanation}"), [self.operation])
+        Violation::new(property, format!("{self}:\n  {explanation}"), [self.operation])
     }
 
     pub fn response(&self) -> Option<&Response> {

@@ -56,7 +56,7 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violat
         let mut checker = StreamChecker::new(&context, coverage);
         for (at_ns, message) in messages(call) {
             let checked = checker.receive(at_ns, message);
-            checked.map_err(|(property, why)| call.violates(property, format!("when it got {message}, {why}")))?;
+            checked.map_err(|(property, why)| call.violates(property, format!("when it got {message},\n  {why}")))?;
         }
         checker.end().map_err(|(property, why)| call.violates(property, why))?;
         count(call, &request.stream, coverage);

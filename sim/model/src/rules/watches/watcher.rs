@@ -101,6 +101,8 @@ impl<'a> Watcher<'a> {
             let is_due = due.is_some_and(|due| self.is_same(due, event)) && event.revision <= revision;
             require(is_due, DELIVERS_CHANGES, || {
                 let place = value_difference(due.and_then(|due| due.kv.as_ref()), event.kv.as_ref());
+                let requested = |due: &Event| due.prev_kv.clone().filter(|_| self.create.prev_kv);
+                let due = due.map(|due| Event { prev_kv: requested(due), ..due.clone() });
                 format!("{} got {event}, but its next event is {}{place}", self.create, or_none(due))
             })?;
             self.next = event.revision;
