@@ -47,6 +47,10 @@ pub fn draw(plan: &RunPlan) -> BTreeMap<String, u64> {
             values.insert(knob.name.to_owned(), draw_value(&knob.drawn, &mut rng));
         }
     }
+    if plan.maintenance().is_some() {
+        // Such a run requires that every request succeeds, and these make a node reject some without a fault.
+        values.retain(|name, _| !name.starts_with("rejection."));
+    }
     if let Some(chunk_bytes) = values.get_mut(CHUNK_BYTES) {
         *chunk_bytes = chunk_bytes_min(plan).max(*chunk_bytes);
     }

@@ -63,6 +63,8 @@ pub(super) fn environment(setup: &Setup, nodes: impl Iterator<Item = u64>) -> En
     let has_clock_steps = setup.plan.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::ClockStep(..)));
     let mut environment = Environment { initial, revision_retention, has_clock_steps, ..Environment::default() };
     environment.thresholds = thresholds(&setup.plan);
+    environment.evicts_failures = setup.plan.knobs.contains_key("login.throttle_entries_max");
+    environment.evicts_tokens = setup.plan.knobs.contains_key("login.sessions_max");
     for node in nodes {
         environment.nodes.entry(node).or_insert_with(|| {
             let (limits, options) = of_node(setup, node);

@@ -67,7 +67,7 @@ pub(super) fn expiry(run: &Run<'_>, call: &Call) -> Expiry {
     let mut uses = uses.filter(|it| it.credential == call.credential || token_of(it) == Some(token));
     let is_prompt = |it: &Call, since_ns: u64| it.completed_ns.saturating_sub(since_ns) < ttl_ns / 10 * 8;
     // One operation reaches one process.
-    if issue.operation == call.operation && !run.environment.has_clock_steps {
+    if issue.operation == call.operation && !run.environment.has_clock_steps && !run.environment.evicts_tokens {
         let refreshes = |it: &&Call| {
             it.operation == call.operation
                 && it.completed_ns <= call.sent_ns

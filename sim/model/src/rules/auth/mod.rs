@@ -208,7 +208,10 @@ fn check_throttle(run: &Run<'_>, calls: &[Call], coverage: &mut Coverage) -> Res
         Request::Auth(AuthRequest::Login(login)) if call.response().is_some() || is_denied(call) => Some(login.user),
         _ => None,
     };
-    for call in calls.iter().filter(|call| user(call).is_some() && !run.environment.has_clock_steps) {
+    if run.environment.has_clock_steps || run.environment.evicts_failures {
+        return Ok(());
+    }
+    for call in calls.iter().filter(|call| user(call).is_some()) {
         let mut failures = calls.iter().filter(|it| user(it) == user(call) && is_denied(it));
         let Some(third) = failures.nth(FREE_ATTEMPTS - 1).filter(|it| it.completed_ns <= call.sent_ns) else {
             continue;
