@@ -160,7 +160,14 @@ fn describe_task(task: &Task) -> String {
         Task::Concurrent(tasks) => joined(tasks.iter().map(describe_task), "; meanwhile "),
         Task::By(protocol, task) => format!("{} by {protocol}", describe_task(task)),
         // A flow chooses its requests while it runs.
-        _ if task.may_write() => "a flow that may write".to_owned(),
-        _ => "a flow that only reads".to_owned(),
+        Task::Kv(_) => "requests for keys".to_owned(),
+        Task::Watch(_) => "a watch".to_owned(),
+        Task::Lease(_) => "requests for a lease".to_owned(),
+        Task::Lock(_) => "requests for a lock".to_owned(),
+        Task::Auth(_) => "requests with a credential".to_owned(),
+        Task::Idempotency(_) => "a write with an idempotency key".to_owned(),
+        Task::Cluster(_) => "an administrative request".to_owned(),
+        Task::Settings(_) => "a change of the quota or a compaction".to_owned(),
+        Task::UncheckedScan(_) => "a scan that bypasses the node's check of its work".to_owned(),
     }
 }

@@ -163,7 +163,7 @@ fn may_exceed_read_budget(state: &State, txn: &Txn) -> bool {
 /// Whether a request exceeds a node's size limits for certain or, `with_overhead`, possibly.
 fn exceeds_size(request: &KvRequest, node: &NodeOptions, with_overhead: bool) -> bool {
     let txn = request.as_txn();
-    let bytes = payload_bytes(&txn) + if with_overhead { parts(&txn, 1) * PART_BYTES } else { 0 };
+    let bytes = payload_bytes(&txn) + if with_overhead { overhead_bytes(&txn) } else { 0 };
     match request {
         KvRequest::Set(set) if set.value.len() as u64 > node.value_bytes_max => true,
         // Only the limit for values applies to a plain document.
@@ -173,18 +173,22 @@ fn exceeds_size(request: &KvRequest, node: &NodeOptions, with_overhead: bool) ->
             bytes - key.len() as u64 > node.request_bytes_max
         }
         KvRequest::Remove { .. } => false,
-        // A key that cannot exist is proposed as an empty range, with two bounds.
-        KvRequest::Delete(Delete { range, .. })
-            if with_overhead && range.is_single_key() && range.key.len() > KEY_BYTES_MAX =>
-        {
-            bytes + KEY_BYTES_MAX as u64 > node.request_bytes_max
-        }
         // REST limits the body of any transaction, and each of its values.
         KvRequest::Txn(_) if with_overhead => {
             bytes > node.request_bytes_max || longest_value(&txn) > node.value_bytes_max
         }
         _ => !txn.only_reads() && bytes > node.request_bytes_max,
     }
+}
+
+/// What the encoding adds to the keys and values of a request at most.
+fn overhead_bytes(txn: &Txn) -> u64 {
+    // A key that cannot exist is proposed as an empty range, with two bounds.
+    let is_overlong = |op: &&TxnOp| {
+        matches!(op, TxnOp::Delete(Delete { range, .. }) if range.is_single_key() && range.key.len() > KEY_BYTES_MAX)
+    };
+    let overlong = txn.ops().flat_map(TxnOp::flattened).filter(is_overlong).count();
+    parts(txn, 1) * PART_BYTES + (overlong * KEY_BYTES_MAX) as u64
 }
 
 /// The keys and values of a request.

@@ -194,13 +194,11 @@ fn first<'a>(attempt: Attempt<'_>, step: &'a Step) -> Option<&'a KeyValue> {
 /// An entry that the call has written, and no other call can have.
 fn left_behind<'a>(attempt: Attempt<'_>, step: &'a Step) -> Option<&'a KeyValue> {
     let Step { state, applied_ns, .. } = step;
-    // An entry that is older than the call belongs to an earlier attempt with the same value.
-    if *applied_ns < attempt.call.sent_ns {
-        return None;
-    }
+    // An older entry belongs to an earlier attempt with the same value, or comes from a backup.
+    let is_new = |kv: &KeyValue| kv.version == 1 && kv.create_revision > attempt.window()[0].state.mvcc.revision;
     let writers = |kv| {
         Attempt::all(attempt.run).filter(move |it| it.call.sent_ns <= *applied_ns && it.may_have_written(state, kv))
     };
     let mut entries = state.queue(&attempt.request.name, attempt.request.is_rest()).into_iter();
-    entries.find(|kv| kv.version == 1 && attempt.may_have_written(state, kv) && writers(kv).count() == 1)
+    entries.find(|kv| is_new(kv) && attempt.may_have_written(state, kv) && writers(kv).count() == 1)
 }
