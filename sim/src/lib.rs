@@ -19,6 +19,7 @@
 //! ```
 
 pub mod allocator;
+mod applications;
 pub mod corpus;
 pub mod crash_states;
 pub mod replay;

@@ -12,6 +12,8 @@ use model::call::Protocol;
 use quorate_sim::SplitMix;
 use quorate_sim::plan::RunPlan;
 
+use crate::applications::Activities;
+
 /// The machine versions of the releases.
 const RELEASED_VERSIONS: [u32; 2] = [0, 3];
 /// How many of 1000 plans with upgrades, which are half of all, start on a release.
@@ -69,9 +71,16 @@ pub(super) struct Features {
     enabled: BTreeSet<Feature>,
     /// `None` for the newest.
     pub(super) first_version: Option<u32>,
+    /// What the program of the run does, if it has one.
+    pub(super) activities: Activities,
 }
 
 impl Features {
+    /// The features of a run with a program, whose clients only probe.
+    pub(super) fn of_program(activities: Activities) -> Self {
+        Self { activities, ..Self::default() }
+    }
+
     /// Draws the first version only.
     pub(super) fn of_version(plan: &RunPlan) -> Self {
         let mut rng = SplitMix::labelled(plan.seed, "machine version");
@@ -86,7 +95,7 @@ impl Features {
         if floods_with_commits(plan) {
             // Other features would replace too many of the writes with reads and rejections.
             let protocol = if features.has_etcd() { Feature::Grpc } else { Feature::Rest };
-            return Self { enabled: BTreeSet::from([protocol]), first_version: None };
+            return Self { enabled: BTreeSet::from([protocol]), ..Self::default() };
         }
         if rng.chance(if plan.setup.log_kib_max > 0 { SHORT_LOG_NO_HISTORY_PER_MILLE } else { NO_HISTORY_PER_MILLE }) {
             use Feature::*;
@@ -103,7 +112,7 @@ impl Features {
     /// # Errors
     /// The first unknown word.
     pub(super) fn parse<'a>(preset: &[Feature], words: impl Iterator<Item = &'a str>) -> Result<Self, &'a str> {
-        let mut features = Self { enabled: preset.iter().copied().collect(), first_version: None };
+        let mut features = Self { enabled: preset.iter().copied().collect(), ..Self::default() };
         for word in words {
             match word.strip_prefix("version=") {
                 Some(version) => features.first_version = Some(version.parse().map_err(|_| word)?),
@@ -135,6 +144,7 @@ impl Features {
 impl fmt::Display for Features {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.enabled.iter().try_for_each(|feature| write!(f, " {}", name_of(feature)))?;
+        write!(f, "{}", self.activities)?;
         self.first_version.map_or(Ok(()), |version| write!(f, " version={version}"))
     }
 }

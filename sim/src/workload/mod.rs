@@ -19,18 +19,20 @@ mod restore;
 mod server;
 mod tasks;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use model::call::Call;
 use model::coverage::{Coverage, Goal};
 use model::environment::Environment;
 use model::raft::Raft;
+use quorate::inside::lock;
 use quorate::{Health, Node, Work};
 use quorate_check::history::Operation;
 use quorate_core::StateMachine;
 use quorate_sim::SplitMix;
 use quorate_sim::cost::{ApplyCall, Costs};
+use quorate_sim::hosted::HostedProgram;
 use quorate_sim::plan::{RunPlan, Workload};
 use quorate_sim::platform::{SimPlatform, World};
 use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, OperatorRequest, RunLog, Serials, Subject};
@@ -40,6 +42,7 @@ use self::op::{Op, OpResult};
 pub use self::preset::Preset;
 use self::server::Server;
 use self::tasks::{Draw, Memory};
+use crate::applications::{Program, ProgramSpec};
 
 /// The situations that a sweep of the mixed workload must reach.
 pub fn goals() -> Vec<Goal> {
@@ -61,6 +64,9 @@ pub struct ServerSubject(Arc<Setup>);
 struct Setup {
     plan: RunPlan,
     features: Features,
+    program_spec: Option<&'static ProgramSpec>,
+    /// The program of the current run, until it is judged.
+    program: Mutex<Option<Arc<dyn Program>>>,
 }
 
 impl ServerSubject {
@@ -68,7 +74,8 @@ impl ServerSubject {
     /// If the plan has an unknown feature. [`Preset::load`] rejects such a plan.
     pub fn of(plan: &RunPlan) -> Self {
         let features = preset::features_of(plan).unwrap_or_else(|error| panic!("{error}"));
-        Self(Arc::new(Setup { plan: plan.clone(), features }))
+        let program_spec = preset::of(plan).ok().and_then(Preset::program);
+        Self(Arc::new(Setup { plan: plan.clone(), features, program_spec, program: Mutex::default() }))
     }
 
     /// Draws an operation without a client's memory.
@@ -113,6 +120,12 @@ impl Subject for ServerSubject {
         if self.0.features.has(Feature::Bulk) { budgets::work_max(call) } else { Work::UNLIMITED }
     }
 
+    fn hosted_program(&self) -> Option<Arc<dyn HostedProgram>> {
+        let program = (self.0.program_spec?.create)(&self.0.plan, &self.0.features.activities);
+        *lock(&self.0.program) = Some(program.clone());
+        Some(program)
+    }
+
     fn serve(&self, node: &Node<SimPlatform>) -> Server {
         Server::new(node.clone(), self.0.clone())
     }
@@ -123,7 +136,8 @@ impl Subject for ServerSubject {
     }
 
     fn hang(&self, op: Op, memory: &Memory, workload: &Workload, rng: &mut SplitMix) -> Op {
-        Op::new(op.id, Draw::new(&self.0.features, workload, memory, rng, op.id).operation())
+        let mut draw = Draw::new(&self.0.features, workload, memory, rng, op.id);
+        Op::new(op.id, if self.0.program_spec.is_some() { draw.probe() } else { draw.operation() })
     }
 
     fn remember(&self, memory: &mut Memory, op: &Op, _outcome: &OpResult) {
@@ -196,7 +210,11 @@ impl Subject for ServerSubject {
     }
 
     fn check_run(&self, history: &[Operation<Op, OpResult>], log: &RunLog) -> CheckResult {
-        let mut result = self.0.check(calls_of(history), log::raft(&self.0.plan, &log.cluster), log, None);
+        let program = lock(&self.0.program).take();
+        let mut result = match program {
+            Some(program) => check_program(&*program, log),
+            None => self.0.check(calls_of(history), log::raft(&self.0.plan, &log.cluster), log, None),
+        };
         // An operation whose client has crashed goes on after its recorded end.
         result.written.retain(|(operation, _)| history[*operation].outcome.status != OpStatus::Unknown);
         result.reached.extend(preset::of(&self.0.plan).map(|preset| (preset.counter(), 1)));
@@ -228,6 +246,14 @@ impl Setup {
         let written = checked.as_ref().cloned().unwrap_or_default();
         CheckResult { violation: checked.err(), reached: coverage.0, written }
     }
+}
+
+/// The model's rules for calls require that clients have sent every command, so here it judges only the log.
+fn check_program(program: &dyn Program, log: &RunLog) -> CheckResult {
+    let mut coverage = Coverage::default();
+    let timeline = log::decode(log, None).and_then(|entries| model::rules::check_log(&entries, &mut coverage));
+    let checked = timeline.and_then(|timeline| program.check(&timeline, log, &mut coverage));
+    CheckResult { violation: checked.err(), reached: coverage.0, written: Vec::new() }
 }
 
 fn calls_of(history: &[Operation<Op, OpResult>]) -> Vec<Call> {

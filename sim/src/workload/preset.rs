@@ -1,16 +1,23 @@
 //! Named sets of features (`--api`).
 
 use clap::ValueEnum;
+use quorate_sim::SplitMix;
 use quorate_sim::plan::{PlanError, RunPlan};
 use quorate_sim::run::Stats;
 
 use super::features::{Feature, Features, name_of};
 use super::tasks;
+use crate::applications::{self, Activities, ProgramSpec};
+
+/// How many of 1000 seeds of the mixed workload are runs of another preset. A new row changes no earlier share.
+const MIXED_SHARES: &[(Preset, u64)] = &[(Preset::Applications, 80)];
+/// The length of a burst in a run with a program, which makes its own load.
+const PROBES_PER_BURST_MAX: u32 = 4;
 
 /// Which features the clients of a seed use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Preset {
-    /// Each seed draws its features.
+    /// Each seed draws its features. Some seeds run a program instead.
     #[default]
     Mixed,
     /// Documents and backups, through the REST API.
@@ -26,19 +33,29 @@ pub enum Preset {
     Permissions,
     /// etcd's API, with large requests, small budgets, and work that takes time.
     Cost,
+    /// A program that embeds the store, and calls the methods of `Store`, `Lease`, `Lock` and `Watch`.
+    Applications,
 }
 
 impl Preset {
     fn features(self) -> &'static [Feature] {
         use Feature::*;
         match self {
-            Self::Mixed => &[],
+            Self::Mixed | Self::Applications => &[],
             Self::Rest => &[Rest, Backups],
             Self::Etcd => &[Grpc, Transactions, History, Watches, Leases],
             Self::Services => &[Gateway, History, Locks, Elections, Quota, Members, Maintenance],
             Self::Retries => &[Rest, Leases, Idempotency],
             Self::Permissions => &[Rest, Grpc, Transactions, History, Watches, Leases, Users],
             Self::Cost => &[Grpc, Bulk],
+        }
+    }
+
+    /// The program that runs in every process, if the preset has one.
+    pub(super) fn program(self) -> Option<&'static ProgramSpec> {
+        match self {
+            Self::Applications => Some(&applications::handle::SPEC),
+            _ => None,
         }
     }
 
@@ -52,10 +69,11 @@ impl Preset {
             Self::Retries => "runs of the preset retries",
             Self::Permissions => "runs of the preset permissions",
             Self::Cost => "runs of the preset cost",
+            Self::Applications => "runs of the preset applications",
         }
     }
 
-    /// The preset of the sweep that has these statistics.
+    /// The preset of the sweep that has these statistics. `Mixed` is tried first, since it has runs of others.
     pub(crate) fn of_sweep(stats: &Stats) -> Self {
         Self::value_variants().iter().copied().find(|it| stats.reached.contains_key(it.counter())).unwrap_or_default()
     }
@@ -67,7 +85,18 @@ impl Preset {
 
     /// The plan of a seed.
     pub fn draw(self, seed: u64) -> RunPlan {
+        if self == Self::Mixed
+            && let Some(other) = share_of(seed)
+        {
+            return other.draw(seed);
+        }
         let mut plan = RunPlan::draw(seed);
+        if let Some(program) = self.program() {
+            plan.workload.api = format!("{}{}", name_of(&self), Activities::draw(program.activities, seed));
+            plan.workload.clients = 1;
+            plan.workload.burst_ops = plan.workload.burst_ops.min(PROBES_PER_BURST_MAX);
+            return plan;
+        }
         let drawn = if self == Self::Mixed { Features::draw(&plan) } else { Features::of_version(&plan) };
         plan.workload.api = format!("{}{drawn}", name_of(&self));
         if let Ok(features) = features_of(&plan) {
@@ -88,6 +117,18 @@ impl Preset {
     }
 }
 
+/// The other preset that this seed of the mixed workload runs, if any.
+fn share_of(seed: u64) -> Option<Preset> {
+    let mut rest = SplitMix::labelled(seed, "preset").below(1_000);
+    for (preset, per_mille) in MIXED_SHARES {
+        if rest < *per_mille {
+            return Some(*preset);
+        }
+        rest -= per_mille;
+    }
+    None
+}
+
 /// A plan that names no preset has `rest`. The error is the unknown name.
 pub(super) fn of(plan: &RunPlan) -> Result<Preset, &str> {
     let name = plan.workload.api.split_whitespace().next().unwrap_or("rest");
@@ -96,6 +137,13 @@ pub(super) fn of(plan: &RunPlan) -> Result<Preset, &str> {
 
 pub(super) fn features_of(plan: &RunPlan) -> Result<Features, PlanError> {
     let words = plan.workload.api.split_whitespace().skip(1);
+    if let Some(program) = of(plan).ok().and_then(Preset::program) {
+        return Activities::parse(program.activities, words).map(Features::of_program).map_err(|word| {
+            let known: Vec<_> = program.activities.iter().map(|activity| activity.name).collect();
+            let what = format!("{word:?} is not known: this preset has the activities {}", known.join(", "));
+            PlanError::Field { field: "workload.api".to_owned(), what }
+        });
+    }
     of(plan).and_then(|preset| Features::parse(preset.features(), words)).map_err(|word| PlanError::Field {
         field: "workload.api".to_owned(),
         what: format!(

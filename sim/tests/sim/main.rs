@@ -4,6 +4,7 @@ mod backpressure;
 mod core;
 mod crash_states;
 mod joining;
+mod methods;
 mod migration;
 mod plans;
 mod presets;

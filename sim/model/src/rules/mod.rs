@@ -51,6 +51,14 @@ pub struct Run<'a> {
     pub environment: &'a Environment,
 }
 
+/// Checks only the log of a run, for calls that other rules judge. Returns the model's state at every point of it.
+///
+/// # Errors
+/// The first entry at which the store deviates from the model.
+pub fn check_log(log: &[Entry], coverage: &mut Coverage) -> Result<Timeline, Violation> {
+    replay::replay(log, coverage)
+}
+
 /// Checks a run. Returns the acknowledged writes whose entry is certain: the operation, and the log index.
 ///
 /// # Errors

@@ -165,6 +165,11 @@ impl Draw<'_> {
         chosen.and_then(|(.., draw)| draw(self)).unwrap_or_else(|| kv::draw_plain(self))
     }
 
+    /// The task of a client beside a program: it shows that the cluster serves, and changes no key of the program.
+    pub(super) fn probe(&mut self) -> Task {
+        if self.chance(self.workload.read_per_mille) { self.probe_read() } else { self.probe_write() }
+    }
+
     /// A write that goes through the log, whatever the version, the users and the quota are.
     pub(super) fn probe_write(&mut self) -> Task {
         let task = kv::probe_write(self);

@@ -1,0 +1,49 @@
+//! Programs that embed Quorate, and call its public methods in every process of a run.
+//!
+//! A preset names a [`ProgramSpec`]. In its runs the simulator's clients only probe the cluster. The reference model
+//! still replays the log, and the program's own rules judge its calls against that timeline.
+//!
+//! ```text
+//! seed ─► activities ─► program ─► public methods ─► node
+//!                          │ records                  │ the log
+//!                          ▼                          ▼
+//!                   Program::check ◄──────────── model::timeline
+//! ```
+
+mod activities;
+mod counters;
+pub(crate) mod handle;
+
+use std::fmt;
+use std::sync::Arc;
+
+use model::coverage::Coverage;
+use model::timeline::Timeline;
+use quorate_check::history::Violation;
+use quorate_sim::hosted::HostedProgram;
+use quorate_sim::plan::RunPlan;
+use quorate_sim::subject::RunLog;
+
+pub(crate) use self::activities::{Activities, ActivitySpec};
+
+/// What a preset knows of its program.
+#[derive(Debug)]
+pub(crate) struct ProgramSpec {
+    /// What a seed can enable.
+    pub(crate) activities: &'static [ActivitySpec],
+    /// Creates the program of one run.
+    pub(crate) create: fn(&RunPlan, &Activities) -> Arc<dyn Program>,
+}
+
+/// A hosted program with rules of its own.
+pub(crate) trait Program: HostedProgram {
+    /// Judges the finished run, and counts what it has reached. The counter of a public method is named like
+    /// `calls of Store::put`: `sim/tests/sim/methods.rs` requires one for each.
+    fn check(&self, timeline: &Timeline, log: &RunLog, coverage: &mut Coverage) -> Result<(), Violation>;
+}
+
+impl fmt::Debug for dyn Program {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Program")
+    }
+}
