@@ -21,7 +21,12 @@ const HANDLE: Api = Api {
     preset: Preset::Applications,
     folder: "server/store/src",
     types: &["Store", "Lease", "Lock", "Watch", "Scan"],
-    exceptions: &[],
+    exceptions: &[
+        ("Store::builder", "it starts a node on tokio, with real files and sockets"),
+        ("Store::stop", "it runs the shutdown of a real process; the simulator stops nodes through `Node`"),
+        ("Store::api_urls", "a simulated process has no listeners"),
+        ("Store::metrics", "the exporter belongs to a real process; the workload reads the same page at `/metrics`"),
+    ],
 };
 
 const SEEDS_MAX: u64 = 60;

@@ -1,4 +1,4 @@
-//! Applications in the simulator: the examples of `quorate-store`, and tests of the handle and of the harness.
+//! Applications in the simulator: the examples of `quorate-store`, and tests of the harness.
 //!
 //! `SIM_SEEDS=1000` runs more seeds.
 
@@ -10,10 +10,7 @@ mod discovery;
 mod scheduler;
 
 mod discovery_test;
-mod handle;
 mod harness;
-mod leader_tasks;
-mod leases;
 mod scheduler_test;
 
 // The examples' tests are also those of a project whose `main.rs` is the example: see `tests/docs/embedding/run`.

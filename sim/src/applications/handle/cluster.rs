@@ -1,0 +1,112 @@
+//! The activity `cluster`: status, readiness, members and leadership.
+//!
+//! The application adds, promotes and removes only a node that does not exist. Only the simulator's operator knows
+//! which nodes the cluster can spare.
+
+use openraft_rt::AsyncRuntime;
+use quorate_sim::platform::SimRuntime;
+use quorate_store::{Error, MemberError, NewMember, NodeId, Reason};
+
+use super::actor::{Actor, require};
+
+const STATUS: &str = "the handle reports its own node, and a leader that was elected";
+const READY: &str = "Store::ready returns when the node is a member with a leader, or stops";
+const STOPPED: &str = "Store::stopped completes only when the node stops";
+const MEMBERS: &str = "the handle changes no membership for a node that does not exist";
+const TRANSFERS: &str = "Store::transfer_leadership returns the requested node, which was elected";
+
+const ABSENT: &str = "absent";
+
+pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
+    await_ready(actor).await;
+    check_status(actor);
+    // A run without faults requires that the leader is stable.
+    if actor.is_final || !actor.has_faults_ahead() || actor.records().plan.maintenance().is_some() {
+        return Ok(());
+    }
+    if actor.chance(500) {
+        transfer_leadership(actor).await;
+    } else {
+        change_absent_member(actor).await;
+    }
+    Ok(())
+}
+
+pub(super) async fn await_stop(actor: Actor) {
+    actor.count("calls of Store::stopped");
+    // Not a task of the handle, which would be dropped first.
+    drop(SimRuntime::spawn(async move {
+        drop(actor.store.stopped().await);
+        let is_ending = actor.process.node.is_ending();
+        actor.ensure(STOPPED, is_ending, || format!("it completes on {}, which continues", actor.store.name()));
+    }));
+}
+
+async fn await_ready(actor: &Actor) {
+    let call = actor.begin("calls of Store::ready", "");
+    match actor.must(READY, call.to_string(), actor.store.ready()).await {
+        Ok(()) => {
+            let has_joined = !actor.store.status().nodes.is_empty();
+            actor.ensure(READY, has_joined, || format!("{call} returns before the node knows any member"));
+        }
+        Err(error) => {
+            let is_ending = actor.process.node.is_ending();
+            actor.ensure(READY, is_ending, || format!("{call} fails, although the node continues: {error}"));
+        }
+    }
+}
+
+fn check_status(actor: &Actor) {
+    let node = &actor.process.node;
+    actor.count("calls of Store::name");
+    let name = actor.store.name();
+    actor.ensure(STATUS, name == node.name(), || format!("the handle of {} is named {name}", node.name()));
+    actor.count("calls of Store::health");
+    let is_same = actor.store.health() == node.health();
+    actor.ensure(STATUS, is_same, || format!("the handle of {name} reports another health than its node"));
+    let call = actor.begin("calls of Store::status", "");
+    let status = actor.store.status();
+    actor.ensure(STATUS, status.node_id == node.node_id(), || format!("{call} is that of node {}", status.node_id));
+    let Some(leader) = status.leader else { return };
+    let term = status.term;
+    actor.defer(&call, STATUS, move |_, _, log| {
+        let was_elected = log.cluster.leaders.range(..=term).any(|(_, (id, _))| *id == leader.0);
+        require(was_elected, || format!("it names node {leader}, which has led in no term up to {term}"))
+    });
+}
+
+async fn transfer_leadership(actor: &Actor) {
+    let voters: Vec<_> = actor.store.status().nodes.into_iter().filter(|member| member.voter).collect();
+    let wanted = (!voters.is_empty() && actor.chance(700)).then(|| actor.one_of(&voters).id);
+    let to = wanted.map(|id| id.to_string());
+    let call = actor.begin("calls of Store::transfer_leadership", to.as_deref().unwrap_or("any voter"));
+    let Ok(leader) = actor.store.transfer_leadership(to.as_deref()).await else { return };
+    actor.count("leadership transfers through the handle");
+    actor.ensure(TRANSFERS, wanted.is_none_or(|id| id == leader), || format!("{call} returns node {leader}"));
+    actor.defer(&call, TRANSFERS, move |_, _, log| {
+        let was_elected = log.cluster.leaders.values().any(|(id, _)| *id == leader.0);
+        require(was_elected, || format!("it returns node {leader}, which has never led"))
+    });
+}
+
+async fn change_absent_member(actor: &Actor) {
+    let store = &actor.store;
+    let member = |name: &str| NewMember {
+        name: name.to_owned(),
+        peer_addrs: vec![format!("{ABSENT}:2380")],
+        learner: actor.chance(500),
+    };
+    let (call, result): (_, Result<NodeId, MemberError>) = match actor.below(4) {
+        0 => (actor.begin("calls of Store::add_member", ABSENT), store.add_member(member(ABSENT)).await),
+        1 => (actor.begin("calls of Store::remove_member", ABSENT), store.remove_member(ABSENT).await),
+        2 => (actor.begin("calls of Store::promote_member", ABSENT), store.promote_member(ABSENT).await),
+        _ => {
+            let call = actor.begin("calls of Store::add_member", "an empty name");
+            let result = store.add_member(member("")).await;
+            let is_invalid = matches!(result, Err(MemberError::NotApplied(Reason::Invalid(_))));
+            actor.ensure(MEMBERS, is_invalid, || format!("{call} is not rejected as invalid"));
+            (call, result)
+        }
+    };
+    actor.ensure(MEMBERS, result.is_err(), || format!("{call} succeeds"));
+}
