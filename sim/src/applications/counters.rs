@@ -15,6 +15,11 @@ impl Counters {
         *lock(&self.0).entry(what).or_default() += 1;
     }
 
+    /// For a counter of runs: it is 1, however often the run gets here.
+    pub(super) fn mark(&self, what: &'static str) {
+        lock(&self.0).insert(what, 1);
+    }
+
     /// Adds the counts to the statistics of the run.
     pub(super) fn add_to(&self, coverage: &mut Coverage) {
         for (what, count) in lock(&self.0).iter() {

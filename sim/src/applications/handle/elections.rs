@@ -100,7 +100,7 @@ async fn proclaim_and_observe(actor: &Actor, held: &Held) -> Result<(), Error> {
 async fn read_winner(actor: &Actor) -> Result<(), Error> {
     let mut call = actor.begin("calls of Store::elected", quoted(NAME));
     let winner = actor.succeed(&mut call, actor.store.elected(NAME)).await?.as_ref().map(key_value);
-    actor.expect(&call, ELECTED, move |state| compare_entry(winner.as_ref(), holder(state, &NAME.into())));
+    actor.expect(&call, ELECTED, move |state| compare_entry(winner.as_ref(), holder(state.mvcc.keys(), &NAME.into())));
     Ok(())
 }
 
@@ -137,7 +137,10 @@ fn check(reported: &[KeyValue], call: &Call, timeline: &Timeline, is_after_fault
     let is_undisturbed = is_after_faults
         && steps.iter().all(|step| step.term == steps[0].term)
         && steps.iter().all(|step| step.state.mvcc.compacted == steps[0].state.mvcc.compacted);
-    let mut winners: Vec<_> = steps.iter().filter_map(|step| holder(&step.state, &name)).collect();
+    // Not the steps: a tick that expires several leases is one step with several revisions.
+    let history = &timeline.last().mvcc;
+    let revisions = steps[0].state.mvcc.revision..=history.revision;
+    let mut winners: Vec<_> = revisions.filter_map(|revision| holder(history.keys_at(revision), &name)).collect();
     winners.dedup();
     let mut rest = &winners[..];
     for (number, winner) in reported.iter().enumerate() {

@@ -8,7 +8,8 @@ use futures_util::future::{Either, pending, select};
 use model::api::ByteString;
 use model::api::kv::{KeyValue, Operand};
 use model::api::lock::{entry_key, queue_range};
-use model::state::{KEY_BYTES_MAX, State};
+use model::state::KEY_BYTES_MAX;
+use model::state::mvcc::Keys;
 use openraft_rt::Instant;
 use quorate::inside::Moment;
 use quorate_store::{Error, Lock};
@@ -62,8 +63,9 @@ pub(super) fn draw_ttl(actor: &Actor) -> Duration {
 }
 
 /// The holder: the entry that was created first.
-pub(super) fn holder<'a>(state: &'a State, name: &ByteString) -> Option<&'a KeyValue> {
-    state.mvcc.range(&queue_range(name)).min_by_key(|entry| entry.create_revision)
+pub(super) fn holder<'a>(keys: &'a Keys, name: &ByteString) -> Option<&'a KeyValue> {
+    let queue = queue_range(name);
+    keys.range::<ByteString, _>(queue.bounds()).map(|(_, entry)| entry).min_by_key(|entry| entry.create_revision)
 }
 
 /// Awaits a call that waits for a lock through all faults.
@@ -100,7 +102,7 @@ async fn try_lock(actor: &Actor, name: &ByteString, ttl: Duration) -> Result<Opt
     if lock.is_none() {
         let name = name.clone();
         actor.expect(&call, TRY_LOCK, move |state| {
-            require(holder(state, &name).is_some(), || "it returns None, but the lock is free".to_owned())
+            require(holder(state.mvcc.keys(), &name).is_some(), || "it returns None, but the lock is free".to_owned())
         });
     }
     Ok(lock.map(|lock| Held::new(actor, &call, name, lock, requested)))
@@ -144,7 +146,7 @@ impl Held {
         let own = key.clone();
         let queue = name.clone();
         actor.expect(call, EXCLUSIVE, move |state| {
-            let first = holder(state, &queue);
+            let first = holder(state.mvcc.keys(), &queue);
             require(first.is_some_and(|first| first.key == own && first.create_revision == token.cast_signed()), || {
                 format!("it gets {} with token {token}, but the holder is {}", quoted(&*own), entry_text(first))
             })
@@ -227,7 +229,7 @@ impl Held {
             self.check_loss(actor);
         }
         if is_waiting && !matches!(loss, Loss::LeaseRevoked) && self.lock.lease().lost().now_or_never().is_none() {
-            actor.count("waits in Lock::lost that only the deletion of the key ended");
+            actor.records().counters.mark("runs in which only the deletion of its key ended a wait in Lock::lost");
         }
         Ok(())
     }

@@ -81,7 +81,9 @@ impl Actor {
     pub(super) fn check_compacted(&self, call: &Call, revision: u64, oldest: u64) {
         self.count("calls of the handle that compaction has overtaken");
         self.defer(call, COMPACTED, move |call, timeline, _| {
-            let compacted = call.last_state(timeline).mvcc.compacted.unsigned_abs();
+            let history = &call.last_state(timeline).mvcc;
+            // A store that had keys before it kept a history has no events of the revision at which that began.
+            let compacted = history.compacted.max(history.began + 1).unsigned_abs();
             require(revision < oldest && oldest <= compacted, || {
                 format!("it needs revision {revision} and reports the oldest as {oldest}; the oldest is {compacted}")
             })
