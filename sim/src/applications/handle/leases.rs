@@ -28,7 +28,7 @@ const REVOKED_ON_DROP: &str = "a dropped lease is revoked";
 /// Longer than any run, so that only a revocation ends the lease.
 pub(super) const ENDLESS_TTL: Duration = Duration::from_secs(3_600);
 const HOLD_POLL_INTERVAL: Duration = Duration::from_millis(25);
-const READ_POLL_INTERVAL: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// A lease, with what the rules need to know of its grant.
 struct Granted {
@@ -64,6 +64,17 @@ pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
         reuse_id(actor, id).await?;
     }
     Ok(())
+}
+
+/// Has a lease whenever its node is cut off, which the short rounds seldom do.
+pub(super) async fn hold_through_faults(actor: Actor) {
+    // Renewals are many writes, and only the rule about expiry needs them.
+    while actor.has_faults_ahead() && !actor.has_clock_steps() {
+        match grant(&actor, Duration::from_secs(1)).await {
+            Ok(granted) => _ = hold(&actor, &granted, Duration::from_secs(4)).await,
+            Err(_) => actor.store.sleep(RETRY_DELAY).await,
+        }
+    }
 }
 
 /// Awaits a call that ends a lease.
@@ -195,7 +206,7 @@ async fn drop_lease(actor: &Actor) -> Result<(), Error> {
     drop(lease);
     let deleted = async {
         while !actor.get(&key).await.is_ok_and(|entry| entry.is_none_or(|entry| entry.lease != Some(id))) {
-            actor.store.sleep(READ_POLL_INTERVAL).await;
+            actor.store.sleep(RETRY_DELAY).await;
         }
     };
     let what = format!("the deletion of {} with the dropped lease {id}", quoted(&*key));

@@ -87,13 +87,13 @@ type Round = for<'a> fn(&'a Actor) -> BoxFuture<'a, Result<(), Error>>;
 
 /// The round of each activity, and how many of them all nodes together perform in ten bursts.
 const ROUNDS: &[(ActivitySpec, u64, Round)] = &[
-    (KEYS, 20, |actor| keys::round(actor).boxed()),
+    (KEYS, 16, |actor| keys::round(actor).boxed()),
     (TRANSACTIONS, 15, |actor| transactions::round(actor).boxed()),
     (SCANS, 3, |actor| scans::round(actor).boxed()),
     (WATCHES, 8, |actor| watches::round(actor).boxed()),
-    (LEASES, 8, |actor| leases::round(actor).boxed()),
-    (LOCKS, 12, |actor| locks::round(actor).boxed()),
-    (ELECTIONS, 10, |actor| elections::round(actor).boxed()),
+    (LEASES, 6, |actor| leases::round(actor).boxed()),
+    (LOCKS, 10, |actor| locks::round(actor).boxed()),
+    (ELECTIONS, 8, |actor| elections::round(actor).boxed()),
     (HISTORY, 10, |actor| history::round(actor).boxed()),
     (QUOTA, 5, |actor| history::quota_round(actor).boxed()),
     (CLUSTER, 10, |actor| cluster::round(actor).boxed()),
@@ -106,6 +106,7 @@ type Background = fn(Actor) -> BoxFuture<'static, ()>;
 
 const BACKGROUND: &[(ActivitySpec, Background)] = &[
     (WATCHES, |actor| watches::follow(actor).boxed()),
+    (LEASES, |actor| leases::hold_through_faults(actor).boxed()),
     (ELECTIONS, |actor| elections::follow(actor).boxed()),
     (LEADER_TASKS, |actor| leader_tasks::lead(actor).boxed()),
     (CLUSTER, |actor| cluster::await_stop(actor).boxed()),
