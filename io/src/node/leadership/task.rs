@@ -105,6 +105,11 @@ impl LeaderState {
         let state = self.ctx.store.view();
         // Until an entry of this term is applied, earlier changes, such as a restore, may be unapplied.
         state.applied().filter(|applied| applied.term == term)?;
+        // Soon after a leader has removed itself, consensus transfers the leadership, and waits for no task.
+        let is_voter = self.ctx.consensus.members().voters().any(|voter| voter == self.ctx.node_id());
+        if !is_voter {
+            return None;
+        }
         let token = fenced(state.restores(), term);
         let until = confirmed + Duration::from_millis(lease);
         Some((Fence { token }, until.saturating_duration_since(Moment::now())))
