@@ -13,6 +13,7 @@
 mod activities;
 mod counters;
 pub(crate) mod handle;
+pub(crate) mod library;
 
 use std::fmt;
 use std::sync::Arc;

@@ -42,7 +42,7 @@ use self::op::{Op, OpResult};
 pub use self::preset::Preset;
 use self::server::Server;
 use self::tasks::{Draw, Memory};
-use crate::applications::{Program, ProgramSpec};
+use crate::applications::{Program, ProgramSpec, library};
 
 /// The situations that a sweep of the mixed workload must reach.
 pub fn goals() -> Vec<Goal> {
@@ -109,7 +109,7 @@ impl Subject for ServerSubject {
     }
 
     fn machine(&self) -> Arc<dyn StateMachine> {
-        Arc::new(quorate_kv::Kv)
+        if self.0.is_library() { library::journal::beside_store() } else { Arc::new(quorate_kv::Kv) }
     }
 
     fn costs(&self) -> Costs {
@@ -224,6 +224,8 @@ impl Subject for ServerSubject {
     async fn epilogue(&self, world: &World, history: &[Operation<Op, OpResult>], log: &RunLog) -> CheckResult {
         if self.0.features.has(Feature::Backups) {
             restore::check(&self.0, world, &calls_of(history), log).await
+        } else if self.0.is_library() {
+            library::lifecycle::check(self.0.plan.seed, &self.0.features.activities, world).await
         } else {
             CheckResult::default()
         }
@@ -231,6 +233,10 @@ impl Subject for ServerSubject {
 }
 
 impl Setup {
+    fn is_library(&self) -> bool {
+        preset::of(&self.plan) == Ok(Preset::Library)
+    }
+
     /// Judges calls by the model. See [`log::decode`] for `restored`.
     fn check(&self, mut calls: Vec<Call>, raft: Raft, log: &RunLog, restored: Option<u64>) -> CheckResult {
         let environment = Environment { raft, ..options::environment(self, calls.iter().map(|call| call.node)) };

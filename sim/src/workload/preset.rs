@@ -10,7 +10,7 @@ use super::tasks;
 use crate::applications::{self, Activities, ProgramSpec};
 
 /// How many of 1000 seeds of the mixed workload are runs of another preset. A new row changes no earlier share.
-const MIXED_SHARES: &[(Preset, u64)] = &[(Preset::Applications, 80)];
+const MIXED_SHARES: &[(Preset, u64)] = &[(Preset::Applications, 80), (Preset::Library, 40)];
 /// The length of a burst in a run with a program, which makes its own load.
 const PROBES_PER_BURST_MAX: u32 = 4;
 
@@ -35,13 +35,15 @@ pub enum Preset {
     Cost,
     /// A program that embeds the store, and calls the methods of `Store`, `Lease`, `Lock` and `Watch`.
     Applications,
+    /// A program that embeds the library, and calls the methods of `Node`.
+    Library,
 }
 
 impl Preset {
     fn features(self) -> &'static [Feature] {
         use Feature::*;
         match self {
-            Self::Mixed | Self::Applications => &[],
+            Self::Mixed | Self::Applications | Self::Library => &[],
             Self::Rest => &[Rest, Backups],
             Self::Etcd => &[Grpc, Transactions, History, Watches, Leases],
             Self::Services => &[Gateway, History, Locks, Elections, Quota, Members, Maintenance],
@@ -55,6 +57,7 @@ impl Preset {
     pub(super) fn program(self) -> Option<&'static ProgramSpec> {
         match self {
             Self::Applications => Some(&applications::handle::SPEC),
+            Self::Library => Some(&applications::library::SPEC),
             _ => None,
         }
     }
@@ -70,6 +73,7 @@ impl Preset {
             Self::Permissions => "runs of the preset permissions",
             Self::Cost => "runs of the preset cost",
             Self::Applications => "runs of the preset applications",
+            Self::Library => "runs of the preset library",
         }
     }
 

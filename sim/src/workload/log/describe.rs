@@ -6,8 +6,12 @@ use quorate_kv::auth::{AuthCommand, Caller, PermissionError};
 use quorate_kv::{Condition, IdempotentCommand, IdempotentResponse, KvCommand, KvOutcome, KvResponse};
 
 use super::kv;
+use crate::applications::library::journal;
 
 pub(crate) fn describe_command(bytes: &Bytes) -> String {
+    if let Some(number) = journal::number_of(bytes) {
+        return format!("append {number} to the journal");
+    }
     let bytes = &Caller::of(bytes).map_or_else(|_| bytes.clone(), |(_, command)| command);
     let only_if = |condition: Option<Condition>| condition.map_or_else(String::new, |it| format!(" if it is {it}"));
     match KvCommand::decode(bytes) {

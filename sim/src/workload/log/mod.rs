@@ -22,13 +22,15 @@ use quorate_sim::subject::RunLog;
 
 pub(super) use self::cluster::{nodes, raft};
 pub(super) use self::describe::{describe_command, describe_response};
+use crate::applications::library::journal;
 
 /// The state machine under test runs once more, on a plain map, to report what no response shows. It must respond as
 /// it did on the nodes' stores. The entries after the index `restored` are those of a cluster that was restored from a
 /// backup of the earlier ones.
 pub(super) fn decode(log: &RunLog, restored: Option<u64>) -> Result<Vec<Entry>, Violation> {
-    let commands =
-        log.applied.commands.iter().map(|command| (command.at.index, (command.at, command.time, Some(command))));
+    // The journal of the preset `library` is not a part of the store.
+    let commands = log.applied.commands.iter().filter(|command| journal::number_of(&command.command).is_none());
+    let commands = commands.map(|command| (command.at.index, (command.at, command.time, Some(command))));
     let ticks = log.applied.ticks.iter().map(|(at, time)| (at.index, (*at, *time, None)));
     let mut state = BTreeMap::new();
     let mut entries = Vec::new();
