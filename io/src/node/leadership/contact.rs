@@ -131,11 +131,6 @@ impl LeaderState {
         cause.filter(|(_, at)| at.elapsed() <= self.contact_timeout()).map(|(cause, _)| cause)
     }
 
-    /// Whether a leadership transfer has begun, and no other node leads yet.
-    pub(crate) fn is_transferring(&self) -> bool {
-        self.recent(lock(&self.contact).change_cause) == Some(Transferred)
-    }
-
     /// Whether this node [has a leader](self), or why not.
     pub(crate) fn check_leader(&self) -> Result<(), String> {
         let leader = lock(&self.contact).leader;

@@ -8,7 +8,7 @@ mod task;
 mod time;
 mod transfer;
 
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex};
 
 pub(crate) use change_permit::ChangeOrigin;
@@ -31,6 +31,10 @@ pub(crate) struct LeaderState {
     time: LeaderTime<Moment>,
     /// How many [`while_leader`](crate::Node::while_leader) tasks are running.
     tasks: AtomicUsize,
+    /// How many leadership transfers this node is carrying out.
+    transfers: AtomicUsize,
+    /// The last term in which this node has asked another one to take over. It cannot withdraw that request.
+    transferred_term: AtomicU64,
     /// Who holds the permit for the membership change in flight.
     change_origin: Mutex<Option<ChangeOrigin>>,
     ctx: Arc<NodeContext>,
@@ -52,6 +56,8 @@ impl LeaderState {
             contact: Mutex::new(LeaderContact::new()),
             time: LeaderTime::new(),
             tasks: AtomicUsize::new(0),
+            transfers: AtomicUsize::new(0),
+            transferred_term: AtomicU64::new(0),
             change_origin: Mutex::new(None),
             ctx: ctx.clone(),
             life: life.clone(),

@@ -96,12 +96,15 @@ impl LeaderState {
     /// The fence of this leadership, and the remaining lease time. `None` if this node does not lead, is about to
     /// transfer leadership, or leads a cluster that it should not have bootstrapped.
     fn leader_lease(&self) -> Option<(Fence, Duration)> {
-        if self.life.is_stopping() || self.is_transferring() || self.cluster.fenced_reason().is_some() {
+        if self.life.is_stopping() || self.cluster.fenced_reason().is_some() {
             return None;
         }
         let timing = &self.ctx.config.timing;
         let lease = timing.election_timeout_min_ms() * (1000 - CLOCK_DRIFT_PER_MILLE) / 1000;
         let (term, confirmed) = self.ctx.consensus.progress().quorum_acked()?;
+        if self.is_transferring(term) {
+            return None;
+        }
         let state = self.ctx.store.view();
         // Until an entry of this term is applied, earlier changes, such as a restore, may be unapplied.
         state.applied().filter(|applied| applied.term == term)?;

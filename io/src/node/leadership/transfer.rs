@@ -1,6 +1,7 @@
 //! Leadership transfer: before a node stops, and when it is unfit to lead. An operator's request is in `members`.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_core::NodeId;
@@ -9,6 +10,8 @@ use super::contact::LeaderChangeCause;
 use super::{ChangeOrigin, LeaderState};
 use crate::node::tracker::PeerState;
 use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
+use crate::raft::consensus::RaftStopped;
+use crate::sync::CountGuard;
 use crate::transport::PeerTarget;
 
 /// How long a stopping leader waits for another node to take over.
@@ -62,10 +65,11 @@ impl LeaderState {
         let own = self.ctx.node_id();
         tracing::info!("handing leadership over to {}", self.ctx.display_name(next));
         self.record_change_cause(LeaderChangeCause::Transferred);
+        let _transferring = CountGuard::new(&self.transfers);
         self.await_leader_tasks().await;
         let transfer = async {
             let mut watch = consensus.watch();
-            while consensus.transfer_leader(next).await.is_ok() {
+            while self.request_takeover(next).await.is_ok() {
                 let gone = watch.wait_until(|state| state.leader != Some(own));
                 if Runtime::timeout(TRANSFER_TIMEOUT / 5, gone).await.is_ok() {
                     return;
@@ -73,6 +77,20 @@ impl LeaderState {
             }
         };
         let _ = Runtime::timeout(timeout, transfer).await;
+    }
+
+    /// Whether this node has begun to transfer its leadership of `term`. The next leader may be elected long before
+    /// consensus reports here that the term is over, because that report waits for the disk.
+    pub(super) fn is_transferring(&self, term: u64) -> bool {
+        self.transfers.load(Ordering::Acquire) > 0 || term <= self.transferred_term.load(Ordering::Acquire)
+    }
+
+    /// Asks `next` to campaign. Voters then no longer wait for this leader's lease.
+    async fn request_takeover(&self, next: NodeId) -> Result<(), RaftStopped> {
+        let term = self.ctx.leader_term().unwrap_or(0);
+        self.ctx.consensus.transfer_leader(next).await?;
+        self.transferred_term.fetch_max(term, Ordering::AcqRel);
+        Ok(())
     }
 
     /// Transfers leadership to the [best voter](Self::pick_transferee), and returns whether there was one. Waits for a
