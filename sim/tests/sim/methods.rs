@@ -24,11 +24,37 @@ const HANDLE: Api = Api {
     exceptions: &[],
 };
 
+/// `sim/src/applications/library` has the rules of these methods. The engine has more for some, in every run:
+///
+/// | methods | rules in `sim/engine/src/property.rs` |
+/// |---|---|
+/// | `start_on`, `stopped` | `NO_SPONTANEOUS_STOP`, `STOPS_WHEN_DISK_FAILS`, `CORRUPTION_IS_DETECTED` |
+/// | `stop` | `STOPS_IN_TIME`, `ALL_WRITES_COMPLETE` |
+/// | `remove_member` | `SERVES_WITH_A_QUORUM`, `FAILED_REMOVAL_INVISIBLE`, `LIVENESS` |
+/// | `health` | `ALIVE`, `READINESS` |
+/// | `node_id` | `ONE_IDENTITY` |
+/// | `cluster` | `REPLICAS_AGREE` |
+/// | `disk_full`, `machine_version` | `LIVENESS` |
+const LIBRARY: Api = Api {
+    preset: Preset::Library,
+    folder: "io/src",
+    types: &["Node", "typed::Node", "Applied", "LeadershipWatch"],
+    exceptions: &[
+        ("Node::start", "it chooses tokio, real files and sockets; `Node::start_on` is the same start on any platform"),
+        ("typed::Node::start", "it is `Node::start`, followed by `typed::Node::new`"),
+    ],
+};
+
 const SEEDS_MAX: u64 = 60;
 
 #[test]
 fn applications_call_every_method_of_the_handle() {
     check(&HANDLE);
+}
+
+#[test]
+fn library_program_calls_every_method_of_a_node() {
+    check(&LIBRARY);
 }
 
 fn check(api: &Api) {
@@ -59,7 +85,7 @@ fn check(api: &Api) {
 }
 
 fn type_of(method: &str) -> &str {
-    method.split_once("::").map_or(method, |(name, _)| name)
+    method.rsplit_once("::").map_or(method, |(name, _)| name)
 }
 
 /// Adds the public methods of these types in all files below `path`, like `Store::put`.
@@ -69,25 +95,30 @@ fn collect_methods(path: &Path, types: &[&str], methods: &mut BTreeSet<String>) 
             collect_methods(&entry.expect("it is readable").path(), types, methods);
         }
     } else if path.extension().is_some_and(|extension| extension == "rs") {
-        methods.extend(public_methods(&std::fs::read_to_string(path).expect("it is text"), types));
+        // The library's second `Node` is only public under the name of its module.
+        let module = if path.ends_with("typed.rs") { "typed::" } else { "" };
+        let found = public_methods(&std::fs::read_to_string(path).expect("it is text"), types);
+        methods.extend(found.into_iter().map(|method| format!("{module}{method}")));
     }
 }
 
-/// Relies on rustfmt: an `impl` block begins and ends in the first column.
+/// Skips what the documentation hides. Relies on rustfmt: an `impl` block begins and ends in the first column.
 fn public_methods(source: &str, types: &[&str]) -> Vec<String> {
     let mut methods = Vec::new();
     let mut current = None;
+    let mut is_hidden = false;
     for line in source.lines() {
         if line.starts_with("impl") {
-            current = inherent_type(line).filter(|name| types.contains(name));
+            current = inherent_type(line).filter(|name| types.contains(name) && !is_hidden);
         } else if line == "}" {
             current = None;
-        } else if let Some(name) = current
+        } else if let Some(name) = current.filter(|_| !is_hidden)
             && let Some(declaration) = line.strip_prefix("    pub ")
             && let Some((_, signature)) = declaration.split_once("fn ")
         {
             methods.push(format!("{name}::{}", identifier(signature)));
         }
+        is_hidden = line.trim() == "#[doc(hidden)]";
     }
     methods
 }
@@ -109,6 +140,8 @@ fn identifier(text: &str) -> &str {
 fn only_public_methods_of_inherent_blocks_are_found() {
     let source = "impl<P: Platform> Node<P> {\n    pub async fn write<T>(&self) {}\n    pub(crate) fn inner() {}\n}\n\
                   impl Clone for Node {\n    fn clone(&self) {}\n}\n\
+                  #[doc(hidden)]\nimpl Node {\n    pub fn old() {}\n}\n\
+                  impl Node {\n    #[doc(hidden)]\n    pub fn raft() {}\n}\n\
                   impl Other {\n    pub fn other() {}\n}\n\
                   impl crate::Node {\n    pub const fn id(&self) {}\n}\n";
     assert_eq!(public_methods(source, &["Node"]), ["Node::write", "Node::id"]);

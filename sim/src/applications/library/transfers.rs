@@ -9,7 +9,7 @@ use super::process::Process;
 const NEEDS_A_MEMBER: &str = "a transfer to a name that no member has is rejected";
 
 /// The longest pause between two requests of a process, for each node of the cluster.
-const PAUSE_MS_MAX: u64 = 1_600;
+const PAUSE_MS_MAX: u64 = 700;
 /// No node has this name.
 const ABSENT: &str = "absent";
 
