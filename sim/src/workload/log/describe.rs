@@ -11,8 +11,12 @@ use quorate_kv::auth::{AuthCommand, Caller, PermissionError};
 use quorate_kv::{IdempotentCommand, IdempotentResponse, KvCommand, KvOutcome, KvResponse};
 
 use super::{auth, cluster, commands, kv};
+use crate::applications::library::journal;
 
 pub(crate) fn describe_command(bytes: &Bytes) -> String {
+    if let Some(number) = journal::number_of(bytes) {
+        return format!("append {number} to the journal");
+    }
     let bytes = &Caller::of(bytes).map_or_else(|_| bytes.clone(), |(_, command)| command);
     let described = if let Ok(command) = KvCommand::decode(bytes) {
         describe_kv_command(command)
