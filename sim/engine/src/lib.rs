@@ -166,6 +166,10 @@ pub mod harness;
 pub mod hosted;
 #[cfg(madsim)]
 mod identities;
+// For the tests of Quorate itself: it may change in any release.
+#[cfg(madsim)]
+#[doc(hidden)]
+pub mod launcher;
 #[cfg(madsim)]
 mod liveness;
 #[cfg(madsim)]

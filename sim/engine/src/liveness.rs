@@ -87,7 +87,7 @@ fn viable_core(cluster: &SimCluster, plan: &RunPlan) -> Result<Core, &'static st
     } else {
         core.members.iter().all(|node| has_cluster(*node))
     };
-    if !is_bootstrapped {
+    if !is_bootstrapped || cluster.awaits_existing_data() {
         return Err("healthy quorums skipped before bootstrap");
     }
     // A plan whose core is a minority must fail.

@@ -18,7 +18,7 @@ use crate::identities::Identities;
 use crate::monitor::{MonitorStats, RunMonitor, VersionedMachine};
 use crate::nemesis::Nemesis;
 use crate::plan::RunPlan;
-use crate::platform::{DiskCounters, NetCounters, SimRuntime, global_now, meter, run as in_simulation};
+use crate::platform::{DiskCounters, NetCounters, SimRuntime, Snapshot, global_now, meter, run as in_simulation};
 use crate::process::ProcessHandle;
 use crate::property::NO_PANIC;
 use crate::scenario::{self, Step};
@@ -152,9 +152,14 @@ fn run_into<S: Subject>(subject: &S, plan: &RunPlan, steps: Vec<Step>, trace: &T
     let run = plan.clone();
     let observers = (monitor.clone(), trace.clone());
     let caught = catch_unwind(AssertUnwindSafe(move || {
+        let disks = subject.initial_disks();
         in_simulation(seed, move || async move {
             let _lines = observers.1.is_recording().then(|| log::record(&observers.1));
-            execute(subject, run, &steps, identities, observers).await
+            let disks = disks.unwrap_or_else(|violation| {
+                observers.0.report(violation);
+                Vec::new()
+            });
+            execute(subject, run, &steps, &disks, identities, observers).await
         })
     }));
     caught.unwrap_or_else(|panic| {
@@ -186,6 +191,7 @@ async fn execute<S: Subject>(
     subject: S,
     plan: RunPlan,
     steps: &[Step],
+    disks: &[Snapshot],
     identities: Identities,
     (monitor, trace): (RunMonitor, Trace),
 ) -> RunReportOf<S> {
@@ -212,6 +218,7 @@ async fn execute<S: Subject>(
     let journal = ClientJournal::<S>::new(trace.clone(), monitor.in_flight());
     cluster.operator_api = operator::api_of(subject.clone(), plan.seed, journal.clone());
     cluster.program = subject.hosted_program();
+    cluster.install(disks, |machines| subject.launcher(machines));
     let mut nemesis = Nemesis::new(&plan, &mut cluster);
     nemesis.boot(&mut cluster);
     let until_ns = plan.heal_ms * 1_000_000;
@@ -249,6 +256,9 @@ async fn execute<S: Subject>(
     if converged.is_ok() {
         let processes: Vec<_> = cluster.healthy().map(SimMember::process).collect();
         last.perform_final_ops(&processes).await;
+        if let Err(violation) = cluster.finish_launch().await {
+            monitor.report(violation);
+        }
         if let Some(program) = cluster.program.take() {
             let nodes = processes.into_iter().filter_map(|(machine, live)| Some((machine, live()?.node)));
             program.finish(nodes.collect(), monitor.reporter()).await;

@@ -19,8 +19,9 @@ use quorate_core::{LogId, Membership, NodeId, StateMachine, Work};
 use crate::SplitMix;
 use crate::cost::{ApplyCall, Costs};
 use crate::hosted::HostedProgram;
+use crate::launcher::Launcher;
 use crate::plan::Workload;
-use crate::platform::{SimPlatform, World};
+use crate::platform::{Machine, SimPlatform, Snapshot, World};
 
 #[doc(hidden)]
 #[deprecated]
@@ -203,6 +204,22 @@ pub trait Subject: Clone + Send + Sync + 'static {
     /// Creates a program that runs in every process beside its node. Called once for each run.
     #[doc(hidden)]
     fn hosted_program(&self) -> Option<Arc<dyn HostedProgram>> {
+        None
+    }
+
+    /// The content of the disks before the first start, from node 1. Called once for each run, outside of its
+    /// simulation.
+    ///
+    /// # Errors
+    /// A violation while the disks were filled. It is the result of the run.
+    #[doc(hidden)]
+    fn initial_disks(&self) -> Result<Vec<Snapshot>, Violation> {
+        Ok(Vec::new())
+    }
+
+    /// Creates what starts the nodes on the [`initial_disks`](Self::initial_disks). Called once for each run.
+    #[doc(hidden)]
+    fn launcher(&self, _machines: &[Machine]) -> Option<Arc<dyn Launcher>> {
         None
     }
 

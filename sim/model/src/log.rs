@@ -7,6 +7,7 @@ use crate::api::{ByteString, KeyRange, Rejection, Request};
 /// An applied entry. An entry that batches several requests appears once for each.
 #[derive(Clone, Debug, Default)]
 pub struct Entry {
+    /// 0 for a write of an earlier cluster, whose data this one starts with. No call has sent it.
     pub index: u64,
     pub term: u64,
     /// The cluster time.

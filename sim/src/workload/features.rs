@@ -126,6 +126,10 @@ impl Features {
         self.enabled.contains(&feature)
     }
 
+    pub(super) fn remove(&mut self, feature: Feature) {
+        self.enabled.remove(&feature);
+    }
+
     /// Whether clients use etcd's API, by either protocol.
     pub(super) fn has_etcd(&self) -> bool {
         self.has(Feature::Grpc) || self.has(Feature::Gateway)

@@ -11,6 +11,7 @@ mod budgets;
 mod client;
 mod features;
 mod log;
+mod migration;
 mod op;
 mod options;
 mod passwords;
@@ -19,7 +20,7 @@ mod restore;
 mod server;
 mod tasks;
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use model::call::Call;
@@ -28,16 +29,18 @@ use model::environment::Environment;
 use model::raft::Raft;
 use quorate::inside::lock;
 use quorate::{Health, Node, Work};
-use quorate_check::history::Operation;
+use quorate_check::history::{Operation, Violation};
 use quorate_core::StateMachine;
 use quorate_sim::SplitMix;
 use quorate_sim::cost::{ApplyCall, Costs};
 use quorate_sim::hosted::HostedProgram;
+use quorate_sim::launcher::Launcher;
 use quorate_sim::plan::{RunPlan, Workload};
-use quorate_sim::platform::{SimPlatform, World};
+use quorate_sim::platform::{Machine, SimPlatform, Snapshot, World};
 use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, OperatorRequest, RunLog, Serials, Subject};
 
 use self::features::{Feature, Features};
+use self::migration::{MigrationRun, MigrationSpec, Variant};
 use self::op::{Op, OpResult};
 pub use self::preset::Preset;
 use self::server::Server;
@@ -52,7 +55,7 @@ pub fn goals() -> Vec<Goal> {
         ("upgrades from a release that ended during the faults", 35),
         ("upgrades from a release that ended after the faults", 12),
     ];
-    [&model::rules::goals()[..], &own].concat()
+    [&model::rules::goals()[..], &own, migration::GOALS].concat()
 }
 
 /// The server as a [`Subject`], for the runs of one plan.
@@ -67,6 +70,9 @@ struct Setup {
     program_spec: Option<&'static ProgramSpec>,
     /// The program of the current run, until it is judged.
     program: Mutex<Option<Arc<dyn Program>>>,
+    migration_spec: Option<MigrationSpec>,
+    /// The current run, if it is a migration. Its cluster owns it.
+    migration: Mutex<Weak<MigrationRun>>,
 }
 
 impl ServerSubject {
@@ -75,7 +81,15 @@ impl ServerSubject {
     pub fn of(plan: &RunPlan) -> Self {
         let features = preset::features_of(plan).unwrap_or_else(|error| panic!("{error}"));
         let program_spec = preset::of(plan).ok().and_then(Preset::program);
-        Self(Arc::new(Setup { plan: plan.clone(), features, program_spec, program: Mutex::default() }))
+        let migration_spec = (preset::of(plan) == Ok(Preset::Migration)).then(|| MigrationSpec::of(plan));
+        Self(Arc::new(Setup {
+            plan: plan.clone(),
+            features,
+            program_spec,
+            program: Mutex::default(),
+            migration_spec,
+            migration: Mutex::default(),
+        }))
     }
 
     /// Draws an operation without a client's memory.
@@ -126,8 +140,20 @@ impl Subject for ServerSubject {
         Some(program)
     }
 
+    fn initial_disks(&self) -> Result<Vec<Snapshot>, Violation> {
+        if self.0.migration_spec.is_some() { migration::disks(&self.0.plan) } else { Ok(Vec::new()) }
+    }
+
+    fn launcher(&self, machines: &[Machine]) -> Option<Arc<dyn Launcher>> {
+        self.0.migration_spec.as_ref()?;
+        let run = Arc::new(MigrationRun::new(self.0.clone(), machines));
+        *lock(&self.0.migration) = Arc::downgrade(&run);
+        Some(run)
+    }
+
     fn serve(&self, node: &Node<SimPlatform>) -> Server {
-        Server::new(node.clone(), self.0.clone())
+        let started = self.0.migration().and_then(|run| run.server(node));
+        started.unwrap_or_else(|| Server::new(node.clone(), self.0.clone()))
     }
 
     /// Only numbers the operation. Its task depends on the client's memory, so `hang` draws it.
@@ -137,6 +163,9 @@ impl Subject for ServerSubject {
 
     fn hang(&self, op: Op, memory: &Memory, workload: &Workload, rng: &mut SplitMix) -> Op {
         let mut draw = Draw::new(&self.0.features, workload, memory, rng, op.id);
+        if self.0.has_variant(Variant::ReadOnly) {
+            return Op::new(op.id, draw.read_only());
+        }
         Op::new(op.id, if self.0.program_spec.is_some() { draw.probe() } else { draw.operation() })
     }
 
@@ -151,7 +180,10 @@ impl Subject for ServerSubject {
     }
 
     fn probe_write(&self, rng: &mut SplitMix, serials: &mut Serials) -> Op {
-        self.draw_with(rng, serials, |draw| Op::new(draw.id, draw.probe_write()))
+        let is_read_only = self.0.has_variant(Variant::ReadOnly);
+        self.draw_with(rng, serials, |draw| {
+            Op::new(draw.id, if is_read_only { draw.probe_read() } else { draw.probe_write() })
+        })
     }
 
     fn probe_read(&self, rng: &mut SplitMix, serials: &mut Serials) -> Option<Op> {
@@ -161,7 +193,9 @@ impl Subject for ServerSubject {
     fn final_ops(&self, rng: &mut SplitMix, serials: &mut Serials) -> Vec<Op> {
         self.draw_with(rng, serials, |draw| {
             let id = draw.id;
-            draw.final_tasks().into_iter().map(|task| Op { is_after_faults: true, ..Op::new(id, task) }).collect()
+            let mut tasks = draw.final_tasks();
+            tasks.retain(|task| !(self.0.has_variant(Variant::ReadOnly) && task.may_write()));
+            tasks.into_iter().map(|task| Op { is_after_faults: true, ..Op::new(id, task) }).collect()
         })
     }
 
@@ -222,15 +256,31 @@ impl Subject for ServerSubject {
     }
 
     async fn epilogue(&self, world: &World, history: &[Operation<Op, OpResult>], log: &RunLog) -> CheckResult {
-        if self.0.features.has(Feature::Backups) {
+        // The model follows a store through one restore only.
+        let mut result = if self.0.features.has(Feature::Backups) && !self.0.has_variant(Variant::Backup) {
             restore::check(&self.0, world, &calls_of(history), log).await
         } else {
             CheckResult::default()
+        };
+        if let Some(run) = self.0.migration() {
+            let CheckResult { violation, reached, .. } = migration::epilogue(&run, &self.0.plan).await;
+            result.violation = result.violation.or(violation);
+            result.reached.extend(reached);
         }
+        result
     }
 }
 
 impl Setup {
+    fn migration(&self) -> Option<Arc<MigrationRun>> {
+        lock(&self.migration).upgrade()
+    }
+
+    /// Whether the plan is a migration with this variant.
+    fn has_variant(&self, variant: Variant) -> bool {
+        self.migration_spec.as_ref().is_some_and(|spec| spec.has(variant))
+    }
+
     /// Judges calls by the model. See [`log::decode`] for `restored`.
     fn check(&self, mut calls: Vec<Call>, raft: Raft, log: &RunLog, restored: Option<u64>) -> CheckResult {
         let environment = Environment { raft, ..options::environment(self, calls.iter().map(|call| call.node)) };
@@ -241,8 +291,14 @@ impl Setup {
             call.is_after_faults &= !log.cluster.has_late_failure;
         }
         let mut coverage = Coverage::default();
-        let checked =
-            log::decode(log, restored).and_then(|log| model::rules::check(&log, &calls, &environment, &mut coverage));
+        let migration = self.migration();
+        let initial = migration.as_ref().map(|run| run.initial_log()).unwrap_or_default();
+        let checked = log::decode_after(&initial, log, restored).and_then(|entries| {
+            if let Some(run) = migration.filter(|_| restored.is_none()) {
+                run.check(&entries, &calls, log, &mut coverage)?;
+            }
+            model::rules::check(&entries, &calls, &environment, &mut coverage)
+        });
         let written = checked.as_ref().cloned().unwrap_or_default();
         CheckResult { violation: checked.err(), reached: coverage.0, written }
     }

@@ -6,11 +6,12 @@ use quorate_sim::plan::{PlanError, RunPlan};
 use quorate_sim::run::Stats;
 
 use super::features::{Feature, Features, name_of};
+use super::migration::{self, Variant};
 use super::tasks;
 use crate::applications::{self, Activities, ProgramSpec};
 
 /// How many of 1000 seeds of the mixed workload are runs of another preset. A new row changes no earlier share.
-const MIXED_SHARES: &[(Preset, u64)] = &[(Preset::Applications, 80)];
+const MIXED_SHARES: &[(Preset, u64)] = &[(Preset::Applications, 80), (Preset::Migration, 30)];
 /// The length of a burst in a run with a program, which makes its own load.
 const PROBES_PER_BURST_MAX: u32 = 4;
 
@@ -35,13 +36,15 @@ pub enum Preset {
     Cost,
     /// A program that embeds the store, and calls the methods of `Store`, `Lease`, `Lock` and `Watch`.
     Applications,
+    /// Drawn features, in a cluster that starts on etcd's data directories or with a backup on every member.
+    Migration,
 }
 
 impl Preset {
     fn features(self) -> &'static [Feature] {
         use Feature::*;
         match self {
-            Self::Mixed | Self::Applications => &[],
+            Self::Mixed | Self::Applications | Self::Migration => &[],
             Self::Rest => &[Rest, Backups],
             Self::Etcd => &[Grpc, Transactions, History, Watches, Leases],
             Self::Services => &[Gateway, History, Locks, Elections, Quota, Members, Maintenance],
@@ -70,6 +73,7 @@ impl Preset {
             Self::Permissions => "runs of the preset permissions",
             Self::Cost => "runs of the preset cost",
             Self::Applications => "runs of the preset applications",
+            Self::Migration => "runs of the preset migration",
         }
     }
 
@@ -97,7 +101,11 @@ impl Preset {
             plan.workload.burst_ops = plan.workload.burst_ops.min(PROBES_PER_BURST_MAX);
             return plan;
         }
-        let drawn = if self == Self::Mixed { Features::draw(&plan) } else { Features::of_version(&plan) };
+        let drawn = match self {
+            Self::Mixed => Features::draw(&plan).to_string(),
+            Self::Migration => migration::draw(&mut plan),
+            _ => Features::of_version(&plan).to_string(),
+        };
         plan.workload.api = format!("{}{drawn}", name_of(&self));
         if let Ok(features) = features_of(&plan) {
             tasks::adapt(&mut plan, &features);
@@ -144,6 +152,7 @@ pub(super) fn features_of(plan: &RunPlan) -> Result<Features, PlanError> {
             PlanError::Field { field: "workload.api".to_owned(), what }
         });
     }
+    let words = words.filter(|word| of(plan) != Ok(Preset::Migration) || Variant::named(word).is_none());
     of(plan).and_then(|preset| Features::parse(preset.features(), words)).map_err(|word| PlanError::Field {
         field: "workload.api".to_owned(),
         what: format!(

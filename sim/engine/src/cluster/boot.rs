@@ -15,6 +15,7 @@ use super::failed_log::FailedLogCheck;
 use super::log_length::LogLengthCheck;
 use crate::fault_model::{DATA_DIR, ExitCause, FaultModel, forced_new_cluster};
 use crate::hosted::HostedProgram;
+use crate::launcher::Launcher;
 use crate::monitor::{ObservedMachine, RunMonitor, hash};
 use crate::platform::{Machine, SimPlatform, SimWake, global_now, start};
 use crate::process::LiveNode;
@@ -40,6 +41,9 @@ pub(super) struct NodeBoot {
     pub(super) monitor: RunMonitor,
     pub(super) trace: Trace,
     pub(super) program: Option<Arc<dyn HostedProgram>>,
+    pub(super) launcher: Option<Arc<dyn Launcher>>,
+    /// Whether this start may replace the store by the cluster's existing data.
+    pub(super) is_first_launch: bool,
 }
 
 impl NodeBoot {
@@ -51,7 +55,7 @@ impl NodeBoot {
         let is_forced = config.force_new_cluster;
         let log_bytes_max = config.compaction.log_bytes_max;
         let knows_others = !config.join.is_empty() || !config.initial_cluster.members.is_empty();
-        let node = match start(platform, config, Arc::new(machine)).await {
+        let node = match self.start(platform, config, machine).await {
             Ok(node) => node,
             Err(StartError::Consensus(why @ StopError::Machine { .. })) => return self.panicked(&why),
             Err(error) => {
@@ -70,7 +74,7 @@ impl NodeBoot {
         if current_store(&self.machine) != before {
             // The store was rebuilt: some entries had been applied to a store that could not be read.
             monitor.discard(number);
-            if before.is_some() && !is_forced && !self.fault_model.may_rebuild(number) {
+            if before.is_some() && !is_forced && !self.is_first_launch && !self.fault_model.may_rebuild(number) {
                 let what = format!("n{number} rebuilt its store although no fault had corrupted it");
                 monitor.report(Violation::new(KEEPS_WHOLE_STORES, what, vec![]));
             }
@@ -88,6 +92,9 @@ impl NodeBoot {
         }
         if let Some(what) = self.last_exit.and_then(recovery_label) {
             monitor.reached(what);
+        }
+        if let Some(launcher) = &self.launcher {
+            launcher.start(number, &node);
         }
         let live = LiveNode { node: node.clone(), incarnation: self.incarnation };
         *self.live.lock().unwrap_or_else(PoisonError::into_inner) = Some(live);
@@ -108,6 +115,18 @@ impl NodeBoot {
             explain()
         });
         self.record_exit(explained, || format!("n{number} exited unexpectedly: {error}"));
+    }
+
+    async fn start(
+        &self,
+        platform: SimPlatform,
+        mut config: NodeConfig,
+        machine: ObservedMachine,
+    ) -> Result<Node<SimPlatform>, StartError> {
+        if let Some(launcher) = &self.launcher {
+            launcher.prepare(self.number, &platform, &mut config).await?;
+        }
+        start(platform, config, Arc::new(machine)).await
     }
 
     fn detail(&self, kind: &'static str, subject: &str) {

@@ -3,6 +3,7 @@
 mod addresses;
 mod boot;
 mod copied_disks;
+mod existing_data;
 mod failed_log;
 mod foreign_machines;
 mod log_length;
@@ -27,6 +28,7 @@ use quorate_core::{FEATURE_LEVEL, StateMachine};
 
 use crate::fault_model::{DATA_DIR, ExitCause, FaultModel, has_cluster, has_fatal_failure};
 use crate::hosted::HostedProgram;
+use crate::launcher::Launcher;
 use crate::monitor::{ObservedMachine, RunMonitor, WorkMax};
 use crate::operator::{MemberRemoval, OperatorApi};
 use crate::plan::{Maintenance, RunPlan};
@@ -130,6 +132,8 @@ pub struct SimCluster {
     pub(crate) operator_api: OperatorApi,
     /// Started in every new process.
     pub(crate) program: Option<Arc<dyn HostedProgram>>,
+    /// Prepares every start, if the cluster starts with existing data.
+    launcher: Option<Arc<dyn Launcher>>,
     monitor: RunMonitor,
     factory: MachineFactory,
     /// Whether nodes keep everything in memory.
@@ -231,6 +235,7 @@ impl SimCluster {
             wake,
             operator_api: Arc::new(|_, _, _| None),
             program: None,
+            launcher: None,
             monitor,
             factory: machines,
             memory: plan.setup.memory,
@@ -356,6 +361,7 @@ impl SimCluster {
     pub fn boot(&mut self, index: usize) {
         let moves = self.members.iter().map(|member| member.moves).collect();
         let machine = self.newest_machine();
+        let is_first_launch = self.is_first_launch(self.members[index].machine.node());
         let member = &mut self.members[index];
         let number = member.machine.node();
         if member.machine.is_running() || self.fault_model.is_retired(number) || member.is_held_back {
@@ -373,7 +379,7 @@ impl SimCluster {
         member.version = machine.version();
         self.fault_model.record_boot(number);
         member.take_exit_cause();
-        let torn = if self.fault_model.has_corrupt_log(number) || self.memory {
+        let torn = if self.fault_model.has_corrupt_log(number) || self.memory || is_first_launch {
             self.monitor.discard(number);
             false
         } else {
@@ -392,6 +398,8 @@ impl SimCluster {
             monitor: self.monitor.clone(),
             trace: self.world.trace().clone(),
             program: self.program.clone(),
+            launcher: self.launcher.clone(),
+            is_first_launch,
         };
         let machine = machine;
         let applies_twice = self.canary && number == 1;

@@ -15,6 +15,12 @@ impl Nemesis<'_> {
         let index = victim(cluster, fault.victim());
         let drive = cluster.members[index].machine.drive().clone();
         match fault {
+            // As before a bootstrap: the other nodes could not replace what this one loses.
+            DiskFault::Rot { .. } | DiskFault::LoseWrite { .. } | DiskFault::Wipe { .. } | DiskFault::Full { .. }
+                if cluster.awaits_existing_data() =>
+            {
+                None
+            }
             DiskFault::Fail { act, class, nth, .. } => {
                 drive.set_trap(Trap { nth: *nth, kind: TrapKind::Fail { act: *act, class: *class } });
                 self.arm(index, fault, for_ms);

@@ -30,7 +30,7 @@ pub(super) fn replay(log: &[Entry], coverage: &mut Coverage) -> Result<Timeline,
         check_revisions(&state, entry)?;
         let after = storage.after(timeline.last(), &state, entry, coverage)?;
         let request = match &entry.command {
-            ModelCommand::Request(request, _) if state != *timeline.last() => Some(request.clone()),
+            ModelCommand::Request(request, _) if entry.index > 0 && state != *timeline.last() => Some(request.clone()),
             _ => None,
         };
         timeline.steps.push(step(request, state));

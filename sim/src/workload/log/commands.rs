@@ -52,6 +52,8 @@ pub(super) fn decode(command: &Bytes, response: &Bytes) -> Option<Vec<ModelComma
         KvCommand::RecordFlags(_) => vec![ModelCommand::Nothing],
         KvCommand::SetMembers(registry) => vec![ModelCommand::SetMembers(cluster::registry(registry)?)],
         KvCommand::RecordBackup(_) | KvCommand::AddUsage { .. } => vec![ModelCommand::Nothing],
+        // The rules of a migration check what precedes it.
+        KvCommand::CompleteCutover => vec![ModelCommand::Nothing],
         _ => return None,
     })
 }

@@ -13,25 +13,40 @@ mod wrappers;
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use model::log::{Entry, ModelCommand};
 use quorate_check::history::Violation;
 use quorate_check::log_order::{FOLLOWS, NO_PHANTOM};
-use quorate_core::{Context, StateMachine};
+use quorate_core::{Context, LogId, StateMachine};
 use quorate_kv::Kv;
 use quorate_sim::subject::RunLog;
 
 pub(super) use self::cluster::{nodes, raft};
 pub(super) use self::describe::{describe_command, describe_response};
 
+/// The commands that made the data with which a cluster starts.
+#[derive(Debug, Default)]
+pub(super) struct InitialLog {
+    pub(super) commands: Vec<Bytes>,
+    /// Whether that data is a backup.
+    pub(super) is_restored: bool,
+}
+
 /// The state machine under test runs once more, on a plain map, to report what no response shows. It must respond as
 /// it did on the nodes' stores. The entries after the index `restored` are those of a cluster that was restored from a
 /// backup of the earlier ones.
 pub(super) fn decode(log: &RunLog, restored: Option<u64>) -> Result<Vec<Entry>, Violation> {
+    decode_after(&InitialLog::default(), log, restored)
+}
+
+/// Like [`decode`], for a cluster that starts with data. The entries of that data have the index 0.
+pub(super) fn decode_after(initial: &InitialLog, log: &RunLog, restored: Option<u64>) -> Result<Vec<Entry>, Violation> {
+    let restored = restored.or(initial.is_restored.then_some(0));
     let commands =
         log.applied.commands.iter().map(|command| (command.at.index, (command.at, command.time, Some(command))));
     let ticks = log.applied.ticks.iter().map(|(at, time)| (at.index, (*at, *time, None)));
     let mut state = BTreeMap::new();
-    let mut entries = Vec::new();
+    let mut entries = apply_initial(initial, &mut state);
     for (index, (at, time, committed)) in commands.chain(ticks).collect::<BTreeMap<_, _>>() {
         let version = log.versions[&index].min(Kv.version());
         let applied_ns = log.applied_ns[&index];
@@ -64,4 +79,18 @@ pub(super) fn decode(log: &RunLog, restored: Option<u64>) -> Result<Vec<Entry>, 
         entries.insert(count, Entry { index, command: ModelCommand::Restore, ..last });
     }
     Ok(entries)
+}
+
+fn apply_initial(initial: &InitialLog, state: &mut BTreeMap<Bytes, Bytes>) -> Vec<Entry> {
+    let version = Kv.version();
+    let context = Context::new(LogId::default()).as_version(version);
+    let mut entries = Vec::new();
+    for command in &initial.commands {
+        let response = Kv.apply(&context, command, state);
+        let observed = observe::observe(state, false);
+        for command in wrappers::decode(command, &response).expect("the model knows the commands of initial data") {
+            entries.push(Entry { version, command, observed: observed.clone(), ..Entry::default() });
+        }
+    }
+    entries
 }

@@ -146,6 +146,8 @@ const TASKS: &[(Feature, u64, DrawTask)] = &[
 ];
 /// The weight of plain reads and writes.
 const PLAIN_WEIGHT: u64 = 40;
+/// Some workloads have hardly any reads.
+const READ_ONLY_DRAWS_MAX: u32 = 10;
 
 impl Draw<'_> {
     /// The task of a client's next operation.
@@ -168,6 +170,12 @@ impl Draw<'_> {
     /// The task of a client beside a program: it shows that the cluster serves, and changes no key of the program.
     pub(super) fn probe(&mut self) -> Task {
         if self.chance(self.workload.read_per_mille) { self.probe_read() } else { self.probe_write() }
+    }
+
+    /// The task of a client that never writes.
+    pub(super) fn read_only(&mut self) -> Task {
+        let drawn = (0..READ_ONLY_DRAWS_MAX).find_map(|_| Some(self.operation()).filter(|task| !task.may_write()));
+        drawn.unwrap_or_else(|| self.probe_read())
     }
 
     /// A write that goes through the log, whatever the version, the users and the quota are.

@@ -1,7 +1,7 @@
 //! The services `Cluster`, `Maintenance` and `grpc.health.v1.Health`.
 
 use futures_util::stream;
-use model::api::cluster::{Alarm, AlarmKind, ClusterRequest, ClusterResponse, Member, Probe, ProbeResult, member_id};
+use model::api::cluster::{Alarm, AlarmKind, ClusterRequest, ClusterResponse, Member, Probe, ProbeResult};
 use model::call::{Outcome, Protocol};
 use sha2::{Digest, Sha256};
 
@@ -107,9 +107,9 @@ fn encode(request: &ClusterRequest) -> Option<(Method, Message)> {
 
 /// A node's member id and its cluster's id never change.
 fn check_header(exchange: &Exchange, response: &Fields) -> Result<(), Outcome> {
-    let node = &exchange.server.node;
+    let expected = exchange.server.public_ids();
     let ids = response.message((1, "header")).map(|it| (it.uint((1, "cluster_id")), it.uint((2, "member_id"))));
-    if ids == Some((node.cluster_id().0, member_id(node.node_id().0))) { Ok(()) } else { Err(unexpected(response)) }
+    if ids == Some((expected.cluster, expected.member)) { Ok(()) } else { Err(unexpected(response)) }
 }
 
 fn member(member: &Fields) -> Member {

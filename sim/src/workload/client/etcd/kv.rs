@@ -93,7 +93,7 @@ async fn send_malformed(exchange: &Exchange, malformed: Malformed) -> Outcome {
 fn check_header(exchange: &Exchange, response: &Fields) -> Result<(), Outcome> {
     let header = response.message((1, "header"));
     let is_valid = header.as_ref().is_some_and(|header| {
-        header.uint((1, "cluster_id")) == exchange.server.node.cluster_id().0
+        header.uint((1, "cluster_id")) == exchange.server.public_ids().cluster
             && header.uint((2, "member_id")) != 0
             && header.uint((4, "raft_term")) != 0
     });

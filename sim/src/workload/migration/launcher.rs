@@ -1,0 +1,224 @@
+//! One run of the preset: starts the server of each process as the daemon does, and observes etcd's files.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use futures_util::future::BoxFuture;
+use model::call::Call;
+use model::coverage::Coverage;
+use model::log::Entry;
+use quorate::inside::{DynDisk, Platform, lock};
+use quorate::{Node, NodeConfig, StartError};
+use quorate_check::history::Violation;
+use quorate_sim::launcher::Launcher;
+use quorate_sim::platform::{Machine, SimPlatform, global_now};
+use quorate_sim::subject::RunLog;
+use quorate_store::inside::EtcdSeal;
+use serde_json::Value;
+
+use super::backup;
+use super::etcd::{CLUSTER_ID, is_sealed};
+use super::history::{EARLIER_CLUSTER, EarlierHistory, LEASE, commands};
+use super::rules::{ALL_SEAL, EtcdRun, KEEPS_IDS, LEASE_EXPIRES, REMOVES_BACKUP};
+use super::spec::{MigrationSpec, Variant};
+use super::unmonitored::{MIGRATION, WAIT_MAX, list_as_kubeadm, name, post, wait_for, wait_until};
+use crate::workload::Setup;
+use crate::workload::features::Feature;
+use crate::workload::log::InitialLog;
+use crate::workload::server::{PublicIds, Server};
+
+/// The machines of a run, and what runs on them.
+pub(crate) struct MigrationRun {
+    setup: Arc<Setup>,
+    pub(super) spec: MigrationSpec,
+    pub(super) machines: Vec<Machine>,
+    /// By machine: the seal of a process that is starting.
+    seals: Mutex<BTreeMap<u32, EtcdSeal>>,
+    /// By machine: the server of the last process that has started.
+    servers: Mutex<BTreeMap<u32, Server>>,
+    seal_times: SealTimes,
+    recovered: Mutex<Vec<Machine>>,
+}
+
+/// By machine: when its seal was first seen on the medium. A node reports a seal only after one of the observed calls
+/// has returned, so no write may rely on an earlier time.
+#[derive(Clone, Default)]
+struct SealTimes(Arc<Mutex<BTreeMap<u32, u64>>>);
+
+impl MigrationRun {
+    pub(crate) fn new(setup: Arc<Setup>, machines: &[Machine]) -> Self {
+        Self {
+            spec: MigrationSpec::of(&setup.plan),
+            setup,
+            machines: machines.to_vec(),
+            seals: Mutex::default(),
+            servers: Mutex::default(),
+            seal_times: SealTimes::default(),
+            recovered: Mutex::default(),
+        }
+    }
+
+    /// The server of a node that has started.
+    pub(crate) fn server(&self, node: &Node<SimPlatform>) -> Option<Server> {
+        lock(&self.servers).values().find(|server| server.node.node_id() == node.node_id()).cloned()
+    }
+
+    /// The writes that precede the log of the run. A store that is migrated belongs to the new cluster at once, and one
+    /// that is restored only after its first write.
+    pub(crate) fn initial_log(&self) -> InitialLog {
+        let is_restored = self.spec.has(Variant::Backup);
+        let new_cluster = lock(&self.servers).values().next().map(|server| server.node.cluster_id().0);
+        let cluster = new_cluster.filter(|_| !is_restored).unwrap_or(EARLIER_CLUSTER);
+        InitialLog { commands: commands(cluster, &EarlierHistory::of(&self.spec).writes), is_restored }
+    }
+
+    /// Checks when etcd's files were sealed.
+    pub(crate) fn check(
+        &self,
+        entries: &[Entry],
+        calls: &[Call],
+        log: &RunLog,
+        coverage: &mut Coverage,
+    ) -> Result<(), Violation> {
+        if self.spec.has(Variant::Backup) {
+            return Ok(());
+        }
+        for machine in &self.machines {
+            self.seal_times.observe(machine);
+        }
+        let run = EtcdRun {
+            plan: &self.setup.plan,
+            log,
+            entries: &entries[entries.partition_point(|entry| entry.index == 0)..],
+            calls,
+            sealed_ns: &lock(&self.seal_times.0),
+            ttl_s: EarlierHistory::of(&self.spec).ttl_s(),
+            has_options: self.setup.features.has(Feature::Options),
+        };
+        run.check(coverage)
+    }
+
+    /// The machines that served after the faults, and whose disks were never corrupted.
+    pub(super) fn recovered(&self) -> Vec<Machine> {
+        lock(&self.recovered).clone()
+    }
+
+    fn machine(&self, number: u32) -> &Machine {
+        &self.machines[number as usize - 1]
+    }
+
+    async fn post(&self, machine: &Machine, path: &str) -> Option<Value> {
+        let router = lock(&self.servers).get(&machine.node())?.router.clone();
+        post(machine, router, path, "{}").await
+    }
+
+    async fn check_etcd_member(&self, machine: &Machine) -> Result<(), Violation> {
+        let number = machine.node();
+        self.check_ids(machine).await.map_err(|what| Violation::new(KEEPS_IDS, format!("n{number} {what}"), []))?;
+        let has_lease = self.spec.has(Variant::EtcdLease);
+        if self.spec.has(Variant::ReadOnly) {
+            if !has_lease {
+                return Ok(());
+            }
+            let without_lease =
+                || async { self.post(machine, "lease/leases").await.filter(|it| !it["leases"].is_array()) };
+            if wait_for(without_lease).await.is_none() {
+                let what = format!("n{number} still lists the lease {LEASE:x} {WAIT_MAX:?} after the recovery");
+                return Err(Violation::new(LEASE_EXPIRES, what, []));
+            }
+        }
+        if wait_until(|| is_sealed(machine)).await {
+            return Ok(());
+        }
+        let what = format!("etcd could still start on n{number} {WAIT_MAX:?} after the recovery");
+        Err(Violation::new(ALL_SEAL, what, []))
+    }
+
+    async fn check_ids(&self, machine: &Machine) -> Result<(), String> {
+        let response = wait_for(|| self.post(machine, "cluster/member/list")).await.ok_or("lists no members")?;
+        let text = |value: &Value| value.as_str().unwrap_or("none").to_owned();
+        let members = response["members"].as_array().into_iter().flatten();
+        let members = members.map(|member| format!("{} has {}", text(&member["name"]), text(&member["ID"])));
+        let header = &response["header"];
+        let found = describe_ids(&text(&header["cluster_id"]), &text(&header["member_id"]), members);
+        let members = (1..=self.spec.members).map(|member| format!("{} has {member}", name(member)));
+        let expected = describe_ids(&CLUSTER_ID.to_string(), &machine.node().to_string(), members);
+        if found == expected { Ok(()) } else { Err(format!("reports {found}; etcd had {expected}")) }
+    }
+}
+
+impl Launcher for MigrationRun {
+    fn prepare<'a>(
+        &'a self,
+        machine: u32,
+        platform: &'a SimPlatform,
+        config: &'a mut NodeConfig,
+    ) -> BoxFuture<'a, Result<(), StartError>> {
+        Box::pin(async move {
+            lock(&self.seals).remove(&machine);
+            list_as_kubeadm(config, machine);
+            let seal = MIGRATION.prepare(&DynDisk::new(platform.disk().clone()), config).await?;
+            // A start completes a seal that was interrupted.
+            self.seal_times.observe(self.machine(machine));
+            if let Some(seal) = seal {
+                lock(&self.seals).insert(machine, self.seal_times.observing(seal, self.machine(machine).clone()));
+            }
+            Ok(())
+        })
+    }
+
+    /// The server must respond to its peers and act on a lease that is due, even if no client reaches it.
+    fn start(&self, machine: u32, node: &Node<SimPlatform>) {
+        let seal = lock(&self.seals).remove(&machine);
+        let mut server = Server::with_seal(node.clone(), self.setup.clone(), seal);
+        if !self.spec.has(Variant::Backup) {
+            server.etcd_ids = Some(PublicIds { cluster: CLUSTER_ID, member: machine.into() });
+        }
+        server.start_tasks();
+        lock(&self.servers).insert(machine, server);
+    }
+
+    fn finish(&self, machines: Vec<u32>) -> BoxFuture<'_, Result<(), Violation>> {
+        // Corruption that no read has found yet may stop a node at any time.
+        let machines = machines.into_iter().map(|number| self.machine(number).clone());
+        *lock(&self.recovered) = machines.filter(|machine| machine.drive().corruptions().is_empty()).collect();
+        Box::pin(async move {
+            for machine in &self.recovered() {
+                if !self.spec.has(Variant::Backup) {
+                    self.check_etcd_member(machine).await?;
+                } else if !wait_until(|| !backup::has_copy(machine)).await {
+                    let what = format!("n{} still has its copy {WAIT_MAX:?} after the recovery", machine.node());
+                    return Err(Violation::new(REMOVES_BACKUP, what, []));
+                }
+            }
+            Ok(())
+        })
+    }
+}
+
+impl SealTimes {
+    fn observe(&self, machine: &Machine) {
+        if is_sealed(machine) {
+            lock(&self.0).entry(machine.node()).or_insert_with(global_now);
+        }
+    }
+
+    /// The same seal, which also records its effect.
+    fn observing(&self, seal: EtcdSeal, machine: Machine) -> EtcdSeal {
+        let times = self.clone();
+        Arc::new(move || {
+            let sealed = seal();
+            let times = times.clone();
+            let machine = machine.clone();
+            Box::pin(async move {
+                let result = sealed.await;
+                times.observe(&machine);
+                result
+            })
+        })
+    }
+}
+
+fn describe_ids(cluster: &str, member: &str, members: impl Iterator<Item = String>) -> String {
+    format!("the cluster id {cluster} and the member id {member} ({})", members.collect::<Vec<_>>().join(", "))
+}
