@@ -30,6 +30,9 @@ pub(super) struct InitialLog {
     pub(super) commands: Vec<Bytes>,
     /// Whether that data is a backup.
     pub(super) is_restored: bool,
+    /// The rows of that data, if a conversion has made them. They differ from those that the commands leave, for example
+    /// in the marks of the automatic compaction.
+    pub(super) converted: Option<BTreeMap<Bytes, Bytes>>,
 }
 
 /// The state machine under test runs once more, on a plain map, to report what no response shows. It must respond as
@@ -91,6 +94,9 @@ fn apply_initial(initial: &InitialLog, state: &mut BTreeMap<Bytes, Bytes>) -> Ve
         for command in wrappers::decode(command, &response).expect("the model knows the commands of initial data") {
             entries.push(Entry { version, command, observed: observed.clone(), ..Entry::default() });
         }
+    }
+    if let Some(converted) = &initial.converted {
+        state.clone_from(converted);
     }
     entries
 }

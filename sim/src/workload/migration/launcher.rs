@@ -1,8 +1,10 @@
 //! One run of the preset: starts the server of each process as the daemon does, and observes etcd's files.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::{Arc, Mutex};
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use model::call::Call;
 use model::coverage::Coverage;
@@ -10,6 +12,7 @@ use model::log::Entry;
 use quorate::inside::{DynDisk, Platform, lock};
 use quorate::{Node, NodeConfig, StartError};
 use quorate_check::history::Violation;
+use quorate_core::StateRef;
 use quorate_sim::launcher::Launcher;
 use quorate_sim::platform::{Machine, SimPlatform, global_now};
 use quorate_sim::subject::RunLog;
@@ -37,6 +40,8 @@ pub(crate) struct MigrationRun {
     /// By machine: the server of the last process that has started.
     servers: Mutex<BTreeMap<u32, Server>>,
     seal_times: SealTimes,
+    /// The rows that the conversion of etcd's files has made.
+    converted: Mutex<Option<BTreeMap<Bytes, Bytes>>>,
     recovered: Mutex<Vec<Machine>>,
 }
 
@@ -54,6 +59,7 @@ impl MigrationRun {
             seals: Mutex::default(),
             servers: Mutex::default(),
             seal_times: SealTimes::default(),
+            converted: Mutex::default(),
             recovered: Mutex::default(),
         }
     }
@@ -69,7 +75,11 @@ impl MigrationRun {
         let is_restored = self.spec.has(Variant::Backup);
         let new_cluster = lock(&self.servers).values().next().map(|server| server.node.cluster_id().0);
         let cluster = new_cluster.filter(|_| !is_restored).unwrap_or(EARLIER_CLUSTER);
-        InitialLog { commands: commands(cluster, &EarlierHistory::of(&self.spec).writes), is_restored }
+        InitialLog {
+            commands: commands(cluster, &EarlierHistory::of(&self.spec).writes),
+            is_restored,
+            converted: lock(&self.converted).clone(),
+        }
     }
 
     /// Checks when etcd's files were sealed.
@@ -114,7 +124,10 @@ impl MigrationRun {
 
     async fn check_etcd_member(&self, machine: &Machine) -> Result<(), Violation> {
         let number = machine.node();
-        self.check_ids(machine).await.map_err(|what| Violation::new(KEEPS_IDS, format!("n{number} {what}"), []))?;
+        // The request has no credentials.
+        if self.spec.has(Variant::ReadOnly) || !self.setup.features.has(Feature::Users) {
+            self.check_ids(machine).await.map_err(|what| Violation::new(KEEPS_IDS, format!("n{number} {what}"), []))?;
+        }
         let has_lease = self.spec.has(Variant::EtcdLease);
         if self.spec.has(Variant::ReadOnly) {
             if !has_lease {
@@ -173,6 +186,8 @@ impl Launcher for MigrationRun {
         let mut server = Server::with_seal(node.clone(), self.setup.clone(), seal);
         if !self.spec.has(Variant::Backup) {
             server.etcd_ids = Some(PublicIds { cluster: CLUSTER_ID, member: machine.into() });
+            let mut converted = lock(&self.converted);
+            *converted = converted.take().or_else(|| initial_rows(node));
         }
         server.start_tasks();
         lock(&self.servers).insert(machine, server);
@@ -217,6 +232,18 @@ impl SealTimes {
             })
         })
     }
+}
+
+/// The rows of a node that has installed the cluster's data, which has the term 0, and has applied nothing since.
+fn initial_rows(node: &Node<SimPlatform>) -> Option<BTreeMap<Bytes, Bytes>> {
+    let view = node.store().view();
+    view.applied().filter(|applied| applied.term == 0)?;
+    let mut rows = BTreeMap::new();
+    view.range(Bound::Unbounded, Bound::Unbounded, &mut |key, value| {
+        rows.insert(key.clone(), value.clone());
+        true
+    });
+    Some(rows)
 }
 
 fn describe_ids(cluster: &str, member: &str, members: impl Iterator<Item = String>) -> String {
