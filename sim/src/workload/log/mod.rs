@@ -30,8 +30,8 @@ pub(super) struct InitialLog {
     pub(super) commands: Vec<Bytes>,
     /// Whether that data is a backup.
     pub(super) is_restored: bool,
-    /// The rows of that data, if a conversion has made them. They differ from those that the commands leave, for example
-    /// in the marks of the automatic compaction.
+    /// The rows of that data, if a conversion has made them. They differ from those that the commands leave, for
+    /// example in the marks of the automatic compaction.
     pub(super) converted: Option<BTreeMap<Bytes, Bytes>>,
 }
 
