@@ -18,7 +18,7 @@ use model::log::{Entry, ModelCommand};
 use quorate_check::history::Violation;
 use quorate_check::log_order::{FOLLOWS, NO_PHANTOM};
 use quorate_core::{Context, LogId, StateMachine};
-use quorate_kv::Kv;
+use quorate_kv::{Cutover, Kv};
 use quorate_sim::subject::RunLog;
 
 pub(super) use self::cluster::{nodes, raft};
@@ -66,10 +66,7 @@ pub(super) fn decode_after(initial: &InitialLog, log: &RunLog, restored: Option<
             Some(committed) => wrappers::decode(&committed.command, &committed.response).ok_or_else(|| {
                 Violation::new(NO_PHANTOM, format!("no client sends the command at {at}: {:?}", committed.command), [])
             })?,
-            None => {
-                Kv.on_deadline(&context, &mut state);
-                vec![ModelCommand::Tick]
-            }
+            None => vec![apply_tick(&context, &mut state)],
         };
         let observed = observe::observe(&state, committed.is_none());
         let entry =
@@ -82,6 +79,17 @@ pub(super) fn decode_after(initial: &InitialLog, log: &RunLog, restored: Option<
         entries.insert(count, Entry { index, command: ModelCommand::Restore, ..last });
     }
     Ok(entries)
+}
+
+/// Before the cutover of a migration, a tick must leave even the leases that are due.
+fn apply_tick(context: &Context, state: &mut BTreeMap<Bytes, Bytes>) -> ModelCommand {
+    let suspended = Cutover::read(state).map(|_| quorate_kv::leases(state));
+    Kv.on_deadline(context, state);
+    if suspended.is_some_and(|leases| leases == quorate_kv::leases(state)) {
+        ModelCommand::Nothing
+    } else {
+        ModelCommand::Tick
+    }
 }
 
 fn apply_initial(initial: &InitialLog, state: &mut BTreeMap<Bytes, Bytes>) -> Vec<Entry> {

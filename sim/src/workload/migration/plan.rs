@@ -27,9 +27,6 @@ pub(crate) fn draw(plan: &mut RunPlan) -> String {
         features.remove(Feature::Maintenance);
     }
     if variants.contains(&Variant::EtcdLease) {
-        // The model expects any tick to expire a lease that is due, also one before the cutover.
-        features.remove(Feature::Options);
-        plan.setup.waits_for_ms = 0;
         // The lease needs a quorum until the end of the run, even if a corrupt store stops another node.
         plan.setup.loses_leader = false;
     }
