@@ -32,7 +32,7 @@ pub(super) fn replay(log: &[Entry], environment: &Environment, coverage: &mut Co
         check_revisions(&state, entry)?;
         let after = storage.after(timeline.last(), &state, entry, coverage)?;
         let request = match &entry.command {
-            ModelCommand::Request(request, _) if state != *timeline.last() => Some(request.clone()),
+            ModelCommand::Request(request, _) if entry.index > 0 && state != *timeline.last() => Some(request.clone()),
             _ => None,
         };
         timeline.steps.push(step(request, state));
