@@ -13,6 +13,9 @@ use quorate_sim::plan::{PlanError, RunPlan};
 /// A seed draws one of these as the share of knobs that it changes. Some seeds run with the production values.
 const CHANGED_PER_MILLE: [u32; 5] = [0, 100, 300, 500, 800];
 
+/// The starts of the names of the knobs that make a node reject a valid request without a fault.
+const REJECTING: [&str; 3] = ["rejection.", "apply.idempotency_records_max", "apply.idempotency_bytes_max"];
+
 const CHUNK_BYTES: &str = "snapshot.chunk_bytes";
 /// The bytes of a write in the state, besides its padding.
 const ROW_BYTES: u64 = 100;
@@ -36,9 +39,8 @@ pub fn of_production() -> Vec<KnobSpec> {
     crates.concat()
 }
 
-/// The knobs that the seed of a plan changes. Each has its own random stream, so a new knob changes no other.
-pub fn draw(plan: &RunPlan) -> BTreeMap<String, u64> {
-    let seed = plan.seed;
+/// The knobs that a seed changes. Each has its own random stream, so a new knob changes no other.
+pub fn draw(seed: u64) -> BTreeMap<String, u64> {
     let choice = SplitMix::labelled(seed, "knobs").below(CHANGED_PER_MILLE.len() as u64);
     let mut values = BTreeMap::new();
     for knob in all() {
@@ -47,14 +49,20 @@ pub fn draw(plan: &RunPlan) -> BTreeMap<String, u64> {
             values.insert(knob.name.to_owned(), draw_value(&knob.drawn, &mut rng));
         }
     }
-    if plan.maintenance().is_some() {
-        // Such a run requires that every request succeeds, and these make a node reject some without a fault.
-        values.retain(|name, _| !name.starts_with("rejection."));
-    }
-    if let Some(chunk_bytes) = values.get_mut(CHUNK_BYTES) {
-        *chunk_bytes = chunk_bytes_min(plan).max(*chunk_bytes);
-    }
     values
+}
+
+/// Fits the knobs to the faults and the workload of a plan, which must be final.
+pub fn adapt(plan: &mut RunPlan) {
+    if plan.maintenance().is_some() {
+        // Such a run requires that every request succeeds.
+        plan.knobs.retain(|name, _| !REJECTING.iter().any(|start| name.starts_with(start)));
+    }
+    // Only on a slow link does a transfer take long enough to be interrupted within a value.
+    let has_slow_link = plan.slowest_link_ms() > 0 && !plan.knobs.is_empty();
+    if let Some(drawn) = plan.knobs.get(CHUNK_BYTES).copied().or(has_slow_link.then_some(0)) {
+        plan.knobs.insert(CHUNK_BYTES.to_owned(), chunk_bytes_min(plan).max(drawn));
+    }
 }
 
 /// The smallest chunks with which a snapshot of the plan's state takes neither much CPU time nor many round trips.
@@ -63,7 +71,7 @@ fn chunk_bytes_min(plan: &RunPlan) -> u64 {
     // With a history, the state retains every write.
     let state_bytes = workload.operations() * (workload.padding_bytes as u64 + ROW_BYTES);
     let chunks_max = (TRANSFER_US_MAX / plan.setup.latency_us.max(1)).clamp(1, CHUNKS_MAX);
-    state_bytes / chunks_max
+    state_bytes.div_ceil(chunks_max).max(1)
 }
 
 /// Each power of two above the start of the range is equally likely, so the value is often the smallest.
@@ -123,7 +131,7 @@ mod tests {
 
     #[test]
     fn every_knob_is_drawn_within_its_range() {
-        let seeds: Vec<_> = (0..200).map(|seed| draw(&RunPlan::new(seed, 3, 1_000))).collect();
+        let seeds: Vec<_> = (0..200).map(draw).collect();
         for knob in all() {
             let values: Vec<_> = seeds.iter().filter_map(|values| values.get(knob.name)).collect();
             assert!(values.iter().any(|value| **value != knob.default), "{} keeps its default", knob.name);

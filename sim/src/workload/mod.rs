@@ -259,7 +259,7 @@ impl Subject for ServerSubject {
     fn check_run(&self, history: &[Operation<Op, OpResult>], log: &RunLog) -> CheckResult {
         let program = lock(&self.0.program).take();
         let mut result = match program {
-            Some(program) => check_program(&*program, log),
+            Some(program) => check_program(&self.0, &*program, log),
             None => self.0.check(calls_of(history), log::raft(&self.0.plan, &log.cluster), log, None),
         };
         // An operation whose client has crashed goes on after its recorded end.
@@ -324,9 +324,11 @@ impl Setup {
 }
 
 /// The model's rules for calls require that clients have sent every command, so here it judges only the log.
-fn check_program(program: &dyn Program, log: &RunLog) -> CheckResult {
+fn check_program(setup: &Setup, program: &dyn Program, log: &RunLog) -> CheckResult {
+    let environment = options::environment(setup, std::iter::empty());
     let mut coverage = Coverage::default();
-    let timeline = log::decode(log, None).and_then(|entries| model::rules::check_log(&entries, &mut coverage));
+    let timeline =
+        log::decode(log, None).and_then(|entries| model::rules::check_log(&entries, &environment, &mut coverage));
     let checked = timeline.and_then(|timeline| program.check(&timeline, log, &mut coverage));
     CheckResult { violation: checked.err(), reached: coverage.0, written: Vec::new() }
 }

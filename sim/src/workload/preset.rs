@@ -100,23 +100,28 @@ impl Preset {
             return other.draw(seed);
         }
         let mut plan = RunPlan::draw(seed);
-        plan.knobs = knobs::draw(&plan);
+        plan.knobs = knobs::draw(seed);
         if let Some(program) = self.program() {
             plan.workload.api = format!("{}{}", name_of(&self), Activities::draw(program.activities, seed));
             plan.workload.clients = 1;
             plan.workload.burst_ops = plan.workload.burst_ops.min(PROBES_PER_BURST_MAX);
-            return plan;
+        } else {
+            self.draw_features(&mut plan);
         }
+        knobs::adapt(&mut plan);
+        plan
+    }
+
+    fn draw_features(self, plan: &mut RunPlan) {
         let drawn = match self {
-            Self::Mixed => Features::draw(&plan).to_string(),
-            Self::Migration => migration::draw(&mut plan),
-            _ => Features::of_version(&plan).to_string(),
+            Self::Mixed => Features::draw(plan).to_string(),
+            Self::Migration => migration::draw(plan),
+            _ => Features::of_version(plan).to_string(),
         };
         plan.workload.api = format!("{}{drawn}", name_of(&self));
-        if let Ok(features) = features_of(&plan) {
-            tasks::adapt(&mut plan, &features);
+        if let Ok(features) = features_of(plan) {
+            tasks::adapt(plan, &features);
         }
-        plan
     }
 
     /// The plan of a seed, or of a file, which names its own features.

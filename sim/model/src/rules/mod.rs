@@ -55,8 +55,8 @@ pub struct Run<'a> {
 ///
 /// # Errors
 /// The first entry at which the store deviates from the model.
-pub fn check_log(log: &[Entry], coverage: &mut Coverage) -> Result<Timeline, Violation> {
-    replay::replay(log, coverage)
+pub fn check_log(log: &[Entry], environment: &Environment, coverage: &mut Coverage) -> Result<Timeline, Violation> {
+    replay::replay(log, environment, coverage)
 }
 
 /// Checks a run. Returns the acknowledged writes whose entry is certain: the operation, and the log index.

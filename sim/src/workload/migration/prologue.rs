@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
 use quorate_check::history::Violation;
+use quorate_core::tuning::TunedThread;
 use quorate_sim::SplitMix;
 use quorate_sim::plan::RunPlan;
 use quorate_sim::platform::{Machine, SimRuntime, Snapshot, World, WorldConfig, run};
@@ -26,7 +27,10 @@ const SERVED_PER_MILLE: u32 = 600;
 pub(crate) fn disks(plan: &RunPlan) -> Result<Vec<Snapshot>, Violation> {
     let spec = MigrationSpec::of(plan);
     let segment_kib = plan.setup.segment_kib;
+    let knobs = plan.knobs.clone();
     run(spec.seed, move || async move {
+        // The rows of a state depend on the knobs of `apply`.
+        let _thread = TunedThread::new(&knobs);
         let world = World::new(WorldConfig { seed: spec.seed, ..WorldConfig::default() });
         let machines = (1..=spec.members).map(|number| world.machine(&name(number))).collect();
         let cluster = UnmonitoredCluster::new(machines, segment_kib);
