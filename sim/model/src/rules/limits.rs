@@ -184,7 +184,10 @@ fn exceeds_size(request: &KvRequest, node: &NodeOptions, with_overhead: bool) ->
 /// What the encoding adds to the keys and values of a request at most.
 fn overhead_bytes(txn: &Txn) -> u64 {
     // A key that cannot exist is proposed as an empty range, with two bounds.
-    let is_overlong = |op: &&TxnOp| matches!(op, TxnOp::Delete(Delete { range, .. }) if range.is_single_key() && range.key.len() > KEY_BYTES_MAX);
+    let is_overlong = |op: &&TxnOp| match op {
+        TxnOp::Delete(Delete { range, .. }) => range.is_single_key() && range.key.len() > KEY_BYTES_MAX,
+        _ => false,
+    };
     let overlong = txn.ops().flat_map(TxnOp::flattened).filter(is_overlong).count();
     parts(txn, 1) * PART_BYTES + (overlong * KEY_BYTES_MAX) as u64
 }
