@@ -60,7 +60,8 @@ impl Store {
         self.backend.change(ClusterChange::Promote(member)).await
     }
 
-    /// Transfers the Raft leadership to the voter with this name or id, or to any other. Returns the new leader.
+    /// Transfers the Raft leadership to the voter with this name or id, or to any other. Returns the new leader, which
+    /// is another voter if the requested one does not win the election.
     ///
     /// # Errors
     /// See [`MemberError`].

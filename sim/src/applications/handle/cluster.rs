@@ -13,7 +13,7 @@ const STATUS: &str = "the handle reports its own node, and a leader that was ele
 const READY: &str = "Store::ready returns when the node is a member with a leader, or stops";
 const STOPPED: &str = "Store::stopped completes only when the node stops";
 const MEMBERS: &str = "the handle changes no membership for a node that does not exist";
-const TRANSFERS: &str = "Store::transfer_leadership returns the requested node, which was elected";
+const TRANSFERS: &str = "Store::transfer_leadership returns a node that was elected";
 
 const ABSENT: &str = "absent";
 
@@ -82,7 +82,7 @@ async fn transfer_leadership(actor: &Actor) {
     let call = actor.begin("calls of Store::transfer_leadership", to.as_deref().unwrap_or("any voter"));
     let Ok(leader) = actor.store.transfer_leadership(to.as_deref()).await else { return };
     actor.count("leadership transfers through the handle");
-    actor.ensure(TRANSFERS, wanted.is_none_or(|id| id == leader), || format!("{call} returns node {leader}"));
+    // Another voter than the requested one may win the election.
     actor.defer(&call, TRANSFERS, move |_, _, log| {
         let was_elected = log.cluster.leaders.values().any(|(id, _)| *id == leader.0);
         require(was_elected, || format!("it returns node {leader}, which has never led"))
