@@ -2,6 +2,7 @@
 
 #[path = "../../core/kv/tests/history/etcd/fixture.rs"]
 mod fixture;
+#[allow(dead_code, reason = "no disk is full here")]
 #[path = "../../core/kv/tests/history/etcd/memory_disk.rs"]
 mod memory_disk;
 

@@ -24,6 +24,8 @@ use crate::etcd::schema;
 
 const MIGRATING: &str = "migrating";
 const DATABASE: &str = "db";
+/// The marker, until it takes the place of the database.
+const NEW_MARKER: &str = "db.new";
 const MIGRATED_DATABASE: &str = "db.migrated";
 /// Every marker starts with this.
 const MARKER: &str = "This is not an etcd database. Quorate keeps its data in the directory above member/.\n";
@@ -139,15 +141,15 @@ impl<D: Disk> EtcdDirectory<D> {
         let data = data?;
         let WalPosition { term, index } = data.position();
         let position = format!("etcd's WAL: {:016x}, term {term}, index {index}\n", data.fingerprint());
-        if started.as_deref() != Some(position.as_bytes()) {
+        let is_unchanged = started.as_deref() == Some(position.as_bytes());
+        if !is_unchanged {
             if !may_migrate {
                 return refuse("etcd has run on it since its migration. To convert it again, add --migrate-from-etcd");
             }
             // etcd has had a quorum since, so the earlier migration had no cutover, and its data has no write.
             discard()?;
         }
-        // Also if it is unchanged: an earlier process may not have synced it.
-        replace_file(&self.disk, &self.dir.join(MIGRATING), position.as_bytes())?;
+        self.write(&self.dir, MIGRATING, position.as_bytes(), is_unchanged)?;
         Ok(EtcdSetup::Migrate(Box::new(data)))
     }
 
@@ -167,10 +169,12 @@ impl<D: Disk> EtcdDirectory<D> {
     /// A disk error. The directory then counts as not sealed.
     pub fn seal(&self) -> io::Result<()> {
         self.disk.create_dir_all(&self.snap_dir())?;
-        if self.database()? == Database::Etcd {
-            self.disk.rename(&self.snap(DATABASE), &self.snap(MIGRATED_DATABASE))?;
+        match self.database()? {
+            Database::Etcd => self.replace_database()?,
+            database => {
+                self.write(&self.snap_dir(), DATABASE, &marker(MIGRATED), database == Database::MigratedMarker)?
+            }
         }
-        self.write_marker(MIGRATED)?;
         missing_is_none(self.disk.remove(&self.dir.join(MIGRATING)))?;
         self.disk.sync_dir(&self.dir)
     }
@@ -184,13 +188,28 @@ impl<D: Disk> EtcdDirectory<D> {
             return Ok(());
         }
         self.disk.create_dir_all(&self.snap_dir())?;
-        self.write_marker("")
+        replace_file(&self.disk, &self.snap(DATABASE), &marker(""))
     }
 
-    fn write_marker(&self, suffix: &str) -> io::Result<()> {
-        let mut marker = [MARKER, suffix].concat().into_bytes();
-        marker.resize(MARKER_BYTES, b'\n');
-        replace_file(&self.disk, &self.snap(DATABASE), &marker)
+    /// The marker is written first. So a full disk leaves the database in its place, and the node can start again.
+    fn replace_database(&self) -> io::Result<()> {
+        let file = self.disk.open(&self.snap(NEW_MARKER), OpenMode::Create)?;
+        file.set_len(0)?;
+        file.write_at(0, &marker(MIGRATED))?;
+        file.sync()?;
+        drop(file);
+        self.disk.rename(&self.snap(DATABASE), &self.snap(MIGRATED_DATABASE))?;
+        self.disk.rename(&self.snap(NEW_MARKER), &self.snap(DATABASE))?;
+        self.disk.sync_dir(&self.snap_dir())
+    }
+
+    /// Replaces a file even if it `is_unchanged`: an earlier process may have failed to sync its name. A full disk must
+    /// not prevent a start, so then only the name is synced. The content was synced before it got that name.
+    fn write(&self, dir: &Path, name: &str, content: &[u8], is_unchanged: bool) -> io::Result<()> {
+        match replace_file(&self.disk, &dir.join(name), content) {
+            Err(error) if is_unchanged && is_full(&error) => self.disk.sync_dir(dir),
+            result => result,
+        }
     }
 
     fn read(&self) -> EtcdResult<MemberData> {
@@ -236,6 +255,16 @@ impl<D: Disk> EtcdDirectory<D> {
     fn snap(&self, name: &str) -> PathBuf {
         self.snap_dir().join(name)
     }
+}
+
+fn marker(suffix: &str) -> Vec<u8> {
+    let mut marker = [MARKER, suffix].concat().into_bytes();
+    marker.resize(MARKER_BYTES, b'\n');
+    marker
+}
+
+fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// A node reports a data directory that is not a directory when it starts.

@@ -1,4 +1,4 @@
-//! A file system in memory, without faults or workers.
+//! A file system in memory, without workers. Its only fault is a lack of space.
 #![allow(clippy::disallowed_types, reason = "the Disk seam needs shared files")]
 
 use std::collections::BTreeMap;
@@ -12,7 +12,10 @@ use quorate_core::disk::{Disk, File, OpenMode, Wake, Worker};
 pub struct MemoryFile(Arc<Mutex<Vec<u8>>>);
 
 #[derive(Clone, Debug, Default)]
-pub struct MemoryDisk(Arc<Mutex<BTreeMap<PathBuf, MemoryFile>>>);
+pub struct MemoryDisk {
+    files: Arc<Mutex<BTreeMap<PathBuf, MemoryFile>>>,
+    is_full: bool,
+}
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no test has panicked")
@@ -28,8 +31,13 @@ impl MemoryDisk {
     /// Adds files below `/data`.
     pub fn with(self, files: Vec<(String, Vec<u8>)>) -> Self {
         let files = files.into_iter().map(|(name, content)| (Path::new("/data").join(name), MemoryFile::new(content)));
-        lock(&self.0).extend(files);
+        lock(&self.files).extend(files);
         self
+    }
+
+    /// The same files, without the space to create another.
+    pub fn full(&self) -> Self {
+        Self { is_full: true, ..self.clone() }
     }
 }
 
@@ -74,15 +82,16 @@ impl Disk for MemoryDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<MemoryFile> {
         match mode {
             OpenMode::Read | OpenMode::Existing => {
-                lock(&self.0).get(path).cloned().ok_or(io::ErrorKind::NotFound.into())
+                lock(&self.files).get(path).cloned().ok_or(io::ErrorKind::NotFound.into())
             }
-            OpenMode::Create | OpenMode::CreateNew => Ok(lock(&self.0).entry(path.to_owned()).or_default().clone()),
+            OpenMode::Create | OpenMode::CreateNew if self.is_full => Err(io::ErrorKind::StorageFull.into()),
+            OpenMode::Create | OpenMode::CreateNew => Ok(lock(&self.files).entry(path.to_owned()).or_default().clone()),
         }
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let name = |path: &PathBuf| Some(path.file_name().filter(|_| path.parent() == Some(dir))?.to_str()?.to_owned());
-        Ok(lock(&self.0).keys().filter_map(name).collect())
+        Ok(lock(&self.files).keys().filter_map(name).collect())
     }
 
     fn create_dir_all(&self, _: &Path) -> io::Result<()> {
@@ -90,12 +99,12 @@ impl Disk for MemoryDisk {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        lock(&self.0).remove(path).map(drop).ok_or(io::ErrorKind::NotFound.into())
+        lock(&self.files).remove(path).map(drop).ok_or(io::ErrorKind::NotFound.into())
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let file = self.open(from, OpenMode::Read)?;
-        lock(&self.0).insert(to.to_owned(), file);
+        lock(&self.files).insert(to.to_owned(), file);
         self.remove(from)
     }
 

@@ -243,6 +243,23 @@ fn the_directory_decides_what_a_start_does() {
 }
 
 #[test]
+fn a_full_disk_does_not_prevent_a_restart() {
+    let disk = MemoryDisk::default().with(wal().with_database(empty_database(3)));
+    let start = |disk: &MemoryDisk, own| directory(disk).prepare(true, own, &|| Ok(()));
+    assert!(start(&disk.full(), OwnData::None).is_err(), "a migration begins only once that is recorded");
+    assert!(matches!(start(&disk, OwnData::None), Ok(EtcdSetup::Migrate(_))));
+    assert!(matches!(start(&disk.full(), OwnData::Member), Ok(EtcdSetup::Migrate(_))));
+
+    assert!(directory(&disk.full()).seal().is_err());
+    assert!(matches!(start(&disk.full(), OwnData::Member), Ok(EtcdSetup::Migrate(_))), "the seal changed nothing");
+
+    // A crash precedes the last step of a seal.
+    directory(&disk).seal().unwrap();
+    disk.clone().with(vec![("migrating".to_owned(), Vec::new())]);
+    assert!(matches!(start(&disk.full(), OwnData::Member), Ok(EtcdSetup::Nothing)));
+}
+
+#[test]
 fn restored_directories_need_no_flag_and_differ_by_their_snapshot() {
     let fingerprint = |len| {
         let mut store = TestStore::without_settings(V6_ETCD_MIGRATION);
