@@ -14,16 +14,15 @@ use std::time::Duration;
 
 use futures_util::future::{join3, select};
 use openraft_rt::AsyncRuntime;
-use openraft_rt::watch::{Watch, WatchReceiver, WatchSender};
+use openraft_rt::watch::{WatchReceiver, WatchSender};
+use quorate::Fence;
 use quorate::inside::lock;
-use quorate::inside::watch::OrderedWatch;
-use quorate::{ClusterId, Fence};
 use quorate_check::history::Violation;
 use quorate_sim::plan::FaultSpec;
 use quorate_sim::platform::{SimRuntime, global_now};
 
+use super::leaders::{Election, LeaderTasks};
 use super::process::{Process, Shared, eventually};
-use crate::applications::counters::Counters;
 
 const STARTS_ON_LEADER: &str = "a leader task starts only on the leader";
 const ENDS_BEFORE_SUCCESSOR: &str = "a leader task ends before the next leader is elected";
@@ -39,41 +38,6 @@ const NEXT_AWAIT: Duration = Duration::from_micros(100);
 /// The simulator's minimum election timeout, which no lease exceeds.
 const LEASE_HEARTBEATS: u32 = 5;
 const RESUMES_WITHIN: Duration = Duration::from_secs(30);
-
-/// The tasks and leaders of all processes. A node that has lost its disk may bootstrap a cluster of its own.
-pub(super) struct LeaderTasks {
-    newest_leaders: <OrderedWatch as Watch>::Sender<BTreeMap<ClusterId, Election>>,
-    state: Mutex<TaskRecords>,
-}
-
-#[derive(Clone, Debug)]
-struct Election {
-    term: u64,
-    name: String,
-    at_ns: u64,
-}
-
-#[derive(Default)]
-struct TaskRecords {
-    /// The fence of each term in which a task ran, and the name of its node.
-    fences: BTreeMap<ClusterId, BTreeMap<u64, (Fence, String)>>,
-    running: usize,
-    /// How many tasks had to end for a leader transfer.
-    ended_by_transfer: u64,
-}
-
-impl LeaderTasks {
-    pub(super) fn new() -> Self {
-        Self { newest_leaders: OrderedWatch::channel(BTreeMap::new()).0, state: Mutex::default() }
-    }
-
-    /// Counts the runs that would show a task that outlives a transfer.
-    pub(super) fn count_run(&self, counters: &Counters) {
-        if lock(&self.state).ended_by_transfer > 0 {
-            counters.count("runs in which a transfer ended a leader task");
-        }
-    }
-}
 
 /// When `while_leader` last dropped a task of this process, in nanoseconds of the run.
 type DroppedAt = Mutex<Option<u64>>;

@@ -12,6 +12,7 @@
 mod history;
 pub(crate) mod journal;
 mod leader_tasks;
+mod leaders;
 pub(crate) mod lifecycle;
 mod process;
 mod requests;

@@ -14,7 +14,7 @@ use quorate_sim::platform::{SimPlatform, SimRuntime, global_now};
 
 use super::history::{Call, History};
 use super::journal::Journal;
-use super::leader_tasks::LeaderTasks;
+use super::leaders::LeaderTasks;
 use crate::applications::Activities;
 use crate::applications::counters::Counters;
 
