@@ -96,7 +96,8 @@ impl LeaderState {
     /// The fence of this leadership, and the remaining lease time. `None` if this node does not lead, is about to
     /// transfer leadership, or leads a cluster that it should not have bootstrapped.
     fn leader_lease(&self) -> Option<(Fence, Duration)> {
-        if self.life.is_stopping() || self.cluster.fenced_reason().is_some() {
+        // Consensus transfers the leadership of a removed leader by itself, and does not wait for its tasks.
+        if self.life.is_stopping() || self.life.is_leaving() || self.cluster.fenced_reason().is_some() {
             return None;
         }
         let timing = &self.ctx.config.timing;
