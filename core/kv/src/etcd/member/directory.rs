@@ -173,8 +173,11 @@ impl<D: Disk> EtcdDirectory<D> {
     /// A disk error. The directory then counts as not sealed.
     pub fn seal(&self) -> io::Result<()> {
         self.disk.create_dir_all(&self.snap_dir())?;
+        let is_half_replaced = self.exists(&self.snap(MIGRATED_DATABASE))? && self.exists(&self.snap(NEW_MARKER))?;
         match self.database()? {
             Database::Etcd => self.replace_database()?,
+            // A crash came between the two renames. Completing them needs no space.
+            Database::Missing if is_half_replaced => self.install_marker()?,
             database => {
                 self.write(&self.snap_dir(), DATABASE, &marker(MIGRATED), database == Database::MigratedMarker)?
             }
@@ -203,6 +206,10 @@ impl<D: Disk> EtcdDirectory<D> {
         file.sync()?;
         drop(file);
         self.disk.rename(&self.snap(DATABASE), &self.snap(MIGRATED_DATABASE))?;
+        self.install_marker()
+    }
+
+    fn install_marker(&self) -> io::Result<()> {
         self.disk.rename(&self.snap(NEW_MARKER), &self.snap(DATABASE))?;
         self.disk.sync_dir(&self.snap_dir())
     }

@@ -257,6 +257,12 @@ fn a_full_disk_does_not_prevent_a_restart() {
     directory(&disk).seal().unwrap();
     disk.clone().with(vec![("migrating".to_owned(), Vec::new())]);
     assert!(matches!(start(&disk.full(), OwnData::Member), Ok(EtcdSetup::Nothing)));
+
+    // A crash comes between its two renames.
+    disk.rename("/data/member/snap/db".as_ref(), "/data/member/snap/db.new".as_ref()).unwrap();
+    disk.clone().with(vec![("migrating".to_owned(), Vec::new())]);
+    assert!(matches!(start(&disk.full(), OwnData::Member), Ok(EtcdSetup::Nothing)));
+    assert!(disk.list("/data/member/snap".as_ref()).unwrap().contains(&"db".to_owned()));
 }
 
 #[test]
