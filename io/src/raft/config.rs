@@ -1,7 +1,7 @@
 //! openraft's configuration. Several of its defaults lose data or stall with our storage and transport. Each override
 //! gives its reason, and a test checks it.
 
-use openraft::{Config, SnapshotPolicy};
+use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 use quorate_core::NodeId;
 use quorate_core::config::Timing;
 
@@ -28,6 +28,8 @@ impl Default for CompactionConfig {
 
 /// Above any apply backlog, and within the limit of tokio's channels on 32-bit targets.
 const CHANNEL_MAX: u64 = 1 << 28;
+/// openraft's default for the time that a removed leader keeps leading.
+const STEP_DOWN_MS_MIN: u64 = 150;
 
 /// openraft's configuration for node `id`. `quiet` starts it without campaigning.
 ///
@@ -50,6 +52,9 @@ pub fn raft_config(id: NodeId, timing: &Timing, compaction: &CompactionConfig, q
         enable_pre_vote: Some(true),
         // Otherwise a leader that can send but not receive keeps its followers forever (CheckQuorum).
         quorum_loss_probe_interval: Some(2 * lease),
+        // A leader's tasks notice within a heartbeat interval that it was removed, and must end before its successor's
+        // begin.
+        removed_leader_step_down: StepDownPolicy::After(STEP_DOWN_MS_MIN.max(2 * timing.heartbeat_ms())),
         // A follower that lost its log must rejoin with a new identity.
         allow_log_reversion: Some(false),
         // A restarted node may have acknowledged a leader lease, and campaigns only after it has expired.
@@ -79,6 +84,9 @@ mod tests {
         let config = raft_config(NodeId(7), &timing, &CompactionConfig::default(), true).expect("valid");
         assert_eq!(config.enable_leader_restore, Some(false));
         assert_eq!(config.enable_pre_vote, Some(true));
+        let slow = Timing::new(500, 2_500, 5_000).expect("valid");
+        let slow = raft_config(NodeId(7), &slow, &CompactionConfig::default(), true).expect("valid");
+        assert_eq!(slow.removed_leader_step_down, StepDownPolicy::After(1_000));
         assert_eq!(config.allow_log_reversion, Some(false));
         assert_eq!(config.quorum_loss_probe_interval, Some(2 * timing.election_timeout_max_ms()));
         assert_eq!((config.enable_relaxed_read, config.enable_local_lease_read), (None, None));

@@ -6,6 +6,7 @@
 //! clock drift of [`CLOCK_DRIFT_PER_MILLE`], there is no other leader, with two exceptions. A leader that transfers
 //! leadership ends its tasks first. And voters do not wait for a leader whose machine refuses their connections, as
 //! after a process exit: if a firewall is the real cause, the old leader continues for up to one heartbeat interval.
+//! A voter whose clock jumps ahead breaks the assumption about the drift.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -65,6 +66,10 @@ impl<P: Platform> Node<P> {
         loop {
             let fence = self.inner.leaders.wait_for_lease().await?;
             let _running = CountGuard::new(&self.inner.leaders.tasks);
+            // A transfer that began on another thread before the task was counted does not wait for it.
+            if self.inner.leaders.leader_lease().is_none_or(|(current, _)| current != fence) {
+                continue;
+            }
             if let Select2::First(done) = Runtime::select2(task(fence), self.inner.leaders.lease_lost(fence)).await {
                 return Ok(done);
             }
@@ -96,8 +101,7 @@ impl LeaderState {
     /// The fence of this leadership, and the remaining lease time. `None` if this node does not lead, is about to
     /// transfer leadership, or leads a cluster that it should not have bootstrapped.
     fn leader_lease(&self) -> Option<(Fence, Duration)> {
-        // Consensus transfers the leadership of a removed leader by itself, and does not wait for its tasks.
-        if self.life.is_stopping() || self.life.is_leaving() || self.cluster.fenced_reason().is_some() {
+        if self.life.is_stopping() || self.cluster.fenced_reason().is_some() {
             return None;
         }
         let timing = &self.ctx.config.timing;
