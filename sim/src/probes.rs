@@ -38,7 +38,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_probes_are_unique() {
+    fn names_of_probes_have_an_area_and_are_unique() {
+        assert_eq!(all().into_iter().find(|probe| !probe.contains(": ")), None);
         let mut seen = BTreeSet::new();
         let repeated: Vec<_> = all().into_iter().filter(|probe| !seen.insert(*probe)).collect();
         assert!(repeated.is_empty(), "one hit would count for several branches: {repeated:?}");

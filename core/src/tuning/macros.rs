@@ -54,7 +54,7 @@ macro_rules! tuning {
     };
 }
 
-/// Marks a rare branch, which a long sweep of the simulator must reach. The name is unique, and says what happened.
+/// Marks a rare branch, which a long sweep of the simulator must reach. Its unique name is `area: event`.
 ///
 /// ```
 /// # let offset = 0;

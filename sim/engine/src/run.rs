@@ -1,7 +1,7 @@
 //! One run: executes a plan and checks the result.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,6 +61,25 @@ pub struct Stats {
     pub points: BTreeMap<&'static str, u64>,
     /// Network events, by name.
     pub net: BTreeMap<&'static str, u64>,
+}
+
+/// One line for each kind of count. Probes, whose names are `area: event`, are too many to list.
+impl Display for Stats {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let list = |counts: &BTreeMap<&str, u64>| {
+            let counts = counts.iter().filter(|(what, count)| **count > 0 && !what.contains(": "));
+            counts.map(|(what, count)| format!("{count} {what}")).collect::<Vec<_>>().join(", ")
+        };
+        let Self { acknowledged, unknown, not_applied, restarts, .. } = self;
+        writeln!(f, "simulated: {:.1} s", self.simulated_ns as f64 / 1e9)?;
+        write!(f, "operations: {acknowledged} acknowledged, {unknown} unknown, {not_applied} not applied; ")?;
+        writeln!(f, "{restarts} restarts")?;
+        writeln!(f, "faults: {}", list(&self.faults))?;
+        writeln!(f, "reached: {}", list(&self.reached))?;
+        writeln!(f, "disks: {}", list(&self.disk))?;
+        writeln!(f, "cut: {}", list(&self.points))?;
+        write!(f, "network: {}", list(&self.net))
+    }
 }
 
 /// A run and its verdict. See [`RunReportOf`].

@@ -1,6 +1,6 @@
 //! A sweep's result as text: the statistics, and the failures by property.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_sim::run::Stats;
@@ -67,27 +67,8 @@ pub(super) fn sweep_text(seeds: u64, stats: &Stats, cpu: Duration) -> String {
 
 /// The statistics of one run or many as text, without the names of the probes.
 pub fn stats_text(stats: &Stats) -> String {
-    let probes = BTreeSet::from_iter(probes::all());
-    let list = |counts: &BTreeMap<&str, u64>| {
-        let counts = counts.iter().filter(|(what, count)| **count > 0 && !probes.contains(*what));
-        counts.map(|(what, count)| format!("{count} {what}")).collect::<Vec<_>>().join(", ")
-    };
-    format!(
-        "simulated: {:.1} s\noperations: {} acknowledged, {} unknown, {} not applied; {} restarts\nfaults: {}\n\
-         reached: {}\ndisks: {}\ncut: {}\nnetwork: {}\nprobes: {} of {} hit",
-        stats.simulated_ns as f64 / 1e9,
-        stats.acknowledged,
-        stats.unknown,
-        stats.not_applied,
-        stats.restarts,
-        list(&stats.faults),
-        list(&stats.reached),
-        list(&stats.disk),
-        list(&stats.points),
-        list(&stats.net),
-        probes.len() - probes::missed(stats).len(),
-        probes.len(),
-    )
+    let probes = probes::all().len();
+    format!("{stats}\nprobes: {} of {probes} hit", probes - probes::missed(stats).len())
 }
 
 #[cfg(test)]

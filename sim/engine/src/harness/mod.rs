@@ -170,7 +170,7 @@ fn plan_from_env() -> Option<(RunPlan, String)> {
 
 fn replay<S: Subject>(subject: &S, plan: &RunPlan, with: &str) {
     let report = run_plan(subject, plan, TAIL);
-    println!("{plan}{}\n{:#?}", report.tail.join("\n"), report.stats);
+    println!("{plan}{}\n{}", report.tail.join("\n"), report.stats);
     assert!(report.violation.is_none(), "{}", report.describe(&command(with)));
 }
 
