@@ -42,7 +42,7 @@ fn main() -> Result<(), String> {
             operations += (stats.acknowledged + stats.unknown + stats.not_applied) as f64;
             faults += stats.faults.values().sum::<u64>() as f64;
         }
-        let cpu = (cpu_time().as_secs_f64() - began).max(1.0 / TICKS_PER_SECOND);
+        let cpu = (cpu_time().as_secs_f64() - began).max(1e-9);
         println!(
             "{nodes:>5}  {count:>5}  {simulated:>11.0}  {cpu:>5.2}  {:>18.0}  {:>12.0}  {:>17.0}  {:>13.0}",
             simulated / cpu,

@@ -1,5 +1,4 @@
-//! The knobs and probes of the simulated run on the current thread.
-#![allow(clippy::disallowed_macros, reason = "a run has its own thread, and `TunedThread` ends its state")]
+//! The knobs and probes of the simulated run on the current thread. Each run has its own thread.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -93,7 +93,7 @@ async fn migrate_and_go_back(
 async fn check_revision(cluster: &UnmonitoredCluster, machine: &Machine, revision: u64) -> Result<(), Violation> {
     let read = || async { post(machine, cluster.router(machine)?, "kv/range", r#"{"key":"AA=="}"#).await };
     let what = match wait_for(read).await {
-        Some(response) if response["header"]["revision"] == revision.to_string() => return Ok(()),
+        Some(response) if response["header"]["revision"].as_str() == Some(&revision.to_string()) => return Ok(()),
         Some(response) => format!("has the revision {}, and etcd had {revision}", response["header"]["revision"]),
         None => format!("serves no read ({})", cluster.describe()),
     };
