@@ -17,7 +17,6 @@ mod node;
 #[expect(dead_code, unused_imports, reason = "only what threads do with the production files is tested here")]
 mod service;
 #[path = "../../src/tuning.rs"]
-#[expect(dead_code, reason = "only the simulator lists the knobs")]
 mod tuning;
 mod watches;
 
