@@ -200,6 +200,7 @@ async fn execute<S: Subject>(
     (monitor, trace): (RunMonitor, Trace),
 ) -> RunReportOf<S> {
     let fault_model = FaultModel::new(plan.nodes, plan.setup.memory, identities);
+    fault_model.expect_stops_of(&plan);
     let machines = subject.clone();
     let observers = (monitor.clone(), fault_model);
     let machines = move |newer| -> Arc<dyn StateMachine> {

@@ -16,8 +16,6 @@ pub(super) struct MachineFaults {
     pub(super) repaired: usize,
     /// Its last process has finished starting.
     pub(super) has_started: bool,
-    /// How far its clock has jumped since its process was last asked to stop.
-    pub(super) clock_steps_ms: u64,
     /// It is never restarted with this disk.
     pub(super) is_retired: bool,
 }

@@ -24,6 +24,7 @@
 mod copied_disks;
 mod machine_faults;
 mod regions;
+mod stops;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -45,11 +46,10 @@ use crate::text::list;
 pub use machine_faults::DiskOrigin;
 use machine_faults::{DataState, InjectedCorruption, MachineFaults};
 use regions::{FileRegion, corrupt_region, identity_files, sealed, store_files};
+use stops::StopDelays;
 
 /// The data directory of every node.
 pub const DATA_DIR: &str = "/data";
-/// A stop waits 5 s for the disk. A shorter jump of the clock does not explain that it times out.
-const STOP_STEP_MS_MIN: u64 = 4_000;
 
 /// Why a process exited on its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +74,10 @@ pub enum ExitCause {
 struct FaultLedger {
     /// By machine number.
     machines: BTreeMap<u32, MachineFaults>,
+    /// By machine number. These outlast a wipe, as a slow disk does.
+    stops: BTreeMap<u32, StopDelays>,
+    /// How long a stop waits for the disk; `None` for the default.
+    stop_timeout_ms: Option<u64>,
     /// The cluster was bootstrapped.
     bootstrapped: bool,
     counts: BTreeMap<&'static str, u64>,
@@ -309,16 +313,6 @@ impl FaultModel {
         self.lock().machine(node).has_started = false;
     }
 
-    /// Records that a node's process is asked to stop.
-    pub(crate) fn record_stop_request(&self, node: u32) {
-        self.lock().machine(node).clock_steps_ms = 0;
-    }
-
-    /// Records that a node's clock jumps.
-    pub(crate) fn record_clock_step(&self, node: u32, ms: u64) {
-        self.lock().machine(node).clock_steps_ms += ms;
-    }
-
     /// Records that a node has started.
     ///
     /// # Errors
@@ -401,12 +395,8 @@ impl FaultModel {
                 }
                 explained.then_some(ExitCause::StoreCorrupt)
             }
-            // A stop waits only so long for the disk, and a jump of the clock ends that wait.
-            StopError::Storage(why)
-                if why == "the disk does not respond"
-                    && self.lock().machine(node).clock_steps_ms >= STOP_STEP_MS_MIN =>
-            {
-                self.lock().count("shutdowns that timed out after a clock step");
+            StopError::Storage(why) if why == "the disk does not respond" && self.explains_stop_timeout(node) => {
+                self.lock().count("shutdowns that timed out");
                 Some(ExitCause::DiskFailed)
             }
             StopError::Storage(_) => self.explain_disk_failure(drive, reserve_is_spent(drive)),

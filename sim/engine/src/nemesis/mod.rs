@@ -224,6 +224,7 @@ impl<'a> Nemesis<'a> {
         let payload = affected.join(" ");
         let payload = payload.as_bytes();
         cluster.world.trace().event(Event { at, node: 0, kind: "fault", subject: &text, numbers, payload });
+        record_delay(cluster, fault);
         let ending = match &fault.kind {
             FaultSpec::Disk(kind) => self.inject_disk(cluster, kind, fault.for_ms),
             FaultSpec::Member(kind) => inject_member(cluster, *kind, fault.for_ms),
@@ -358,6 +359,19 @@ fn victim(cluster: &SimCluster, victim: Victim) -> usize {
     match victim {
         Victim::Node(node) => node as usize - 1,
         Victim::Leader => cluster.leader().unwrap_or(0),
+    }
+}
+
+/// Tells the fault model about a fault that can delay a graceful stop.
+fn record_delay(cluster: &SimCluster, fault: &TimedFault) {
+    let for_ms = match fault.kind {
+        FaultSpec::Pause(_) | FaultSpec::DiskStall(_) | FaultSpec::Disk(DiskFault::Slow { .. }) => fault.for_ms,
+        // The last slow sync outlasts the fault.
+        FaultSpec::Disk(DiskFault::SlowSyncs { ms, .. }) => fault.for_ms + ms,
+        _ => return,
+    };
+    for node in affected(cluster, &fault.kind) {
+        cluster.fault_model.record_delay(node, for_ms);
     }
 }
 
