@@ -40,8 +40,6 @@ quorate_core::tuning! {
     pub(crate) const SCAN: ScanTuning = "scan" {
         /// How many short scans run at a time.
         short_threads_max: usize = 8, drawn 1..=2;
-        /// How many long scans run at a time.
-        long_threads_max: usize = 4, drawn 1..=2;
         /// How many chunked ranges may keep their first view, which pins layers of the store in memory.
         pinned_views_max: usize = 2, drawn 0..=1;
         /// How many paginated ranges have their remaining count cached. A page of any other is counted again.
@@ -150,7 +148,5 @@ quorate_core::tuning! {
         page_items_max: usize = 4_096, drawn 1..=4;
         /// The size of any page.
         page_bytes_max: usize = 1 << 20, drawn 1..=256;
-        /// How long a shutdown waits for the revocation of dropped leases.
-        release_timeout: Duration = secs(1), drawn ms(1)..=ms(100);
     }
 }

@@ -19,12 +19,13 @@ use super::entry::{IntoValue, LeaseId, bytes_of};
 use super::error::{Error, Result};
 use super::tasks::unless;
 use crate::service::{self, RENEWALS_PER_TTL};
-use crate::tuning::HANDLE;
 
 /// The holder gives a lease up this part of its TTL before it can expire, because clocks run at different rates.
 const MARGINS_PER_TTL: u32 = 10;
 /// The interval at which a shutdown checks whether the dropped leases are revoked.
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// How long a shutdown waits for the revocation of dropped leases.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A lease that a background task renews. Its keys are deleted when it ends: at once if it is dropped or revoked, and
 /// after its TTL if this process dies or loses contact with the cluster.
@@ -116,8 +117,7 @@ impl Store {
                 self.sleep(RELEASE_POLL_INTERVAL).await;
             }
         };
-        let waited = self.timeout(HANDLE.release_timeout.get(), released).await;
-        HANDLE.release_timeout.record(waited.is_none());
+        self.timeout(RELEASE_TIMEOUT, released).await;
     }
 }
 

@@ -23,6 +23,8 @@ use crate::service::memory::{MemoryPool, PoolPressure, Reservation, Reserved};
 use crate::service::{Error, RequestPhase, Result, Service};
 use crate::tuning::{REJECTION, SCAN};
 
+/// How many long scans run at a time.
+const LONG_THREADS_MAX: usize = 4;
 /// How long the large response to a write waits for memory.
 const WRITE_MEMORY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -44,7 +46,7 @@ impl ScanLimits {
     pub(crate) fn new(memory_bytes: usize) -> Self {
         Self {
             short: WorkLimiter::tuned(SCAN.short_threads_max),
-            long: WorkLimiter::tuned(SCAN.long_threads_max),
+            long: WorkLimiter::new(LONG_THREADS_MAX),
             full: WorkLimiter::new(1),
             memory: MemoryPool::new(memory_bytes),
         }
