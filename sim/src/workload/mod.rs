@@ -18,6 +18,7 @@ mod passwords;
 mod preset;
 mod restore;
 mod server;
+mod situations;
 mod tasks;
 mod thresholds;
 

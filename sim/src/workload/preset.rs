@@ -7,12 +7,13 @@ use quorate_sim::run::Stats;
 
 use super::features::{Feature, Features, name_of};
 use super::migration::{self, Variant};
-use super::tasks;
+use super::{situations, tasks};
 use crate::applications::{self, Activities, ProgramSpec};
 use crate::knobs;
 
 /// How many of 1000 seeds of the mixed workload are runs of another preset. A new row changes no earlier share.
-const MIXED_SHARES: &[(Preset, u64)] = &[(Preset::Applications, 80), (Preset::Library, 40), (Preset::Migration, 30)];
+const MIXED_SHARES: &[(Preset, u64)] =
+    &[(Preset::Applications, 80), (Preset::Library, 40), (Preset::Migration, 30), (Preset::Situations, 60)];
 /// The length of a burst in a run with a program, which makes its own load.
 const PROBES_PER_BURST_MAX: u32 = 4;
 
@@ -41,13 +42,15 @@ pub enum Preset {
     Library,
     /// Drawn features, in a cluster that starts on etcd's data directories or with a backup on every member.
     Migration,
+    /// One of a few situations in which rare events coincide, each with its own features and faults.
+    Situations,
 }
 
 impl Preset {
     fn features(self) -> &'static [Feature] {
         use Feature::*;
         match self {
-            Self::Mixed | Self::Applications | Self::Library | Self::Migration => &[],
+            Self::Mixed | Self::Applications | Self::Library | Self::Migration | Self::Situations => &[],
             Self::Rest => &[Rest, Backups],
             Self::Etcd => &[Grpc, Transactions, History, Watches, Leases],
             Self::Services => &[Gateway, History, Locks, Elections, Quota, Members, Maintenance],
@@ -79,6 +82,7 @@ impl Preset {
             Self::Applications => "runs of the preset applications",
             Self::Library => "runs of the preset library",
             Self::Migration => "runs of the preset migration",
+            Self::Situations => "runs of the preset situations",
         }
     }
 
@@ -99,6 +103,12 @@ impl Preset {
         {
             return other.draw(seed);
         }
+        let mut plan = if self == Self::Situations { situations::draw(seed) } else { self.draw_freely(seed) };
+        knobs::adapt(&mut plan);
+        plan
+    }
+
+    fn draw_freely(self, seed: u64) -> RunPlan {
         let mut plan = RunPlan::draw(seed);
         plan.knobs = knobs::draw(seed);
         if let Some(program) = self.program() {
@@ -108,7 +118,6 @@ impl Preset {
         } else {
             self.draw_features(&mut plan);
         }
-        knobs::adapt(&mut plan);
         plan
     }
 

@@ -8,7 +8,6 @@ use futures_util::future::{Either, pending, select};
 use model::api::ByteString;
 use model::api::kv::{KeyValue, Operand};
 use model::api::lock::{entry_key, queue_range};
-use model::state::KEY_BYTES_MAX;
 use model::state::mvcc::Keys;
 use openraft_rt::Instant;
 use quorate::inside::Moment;
@@ -29,6 +28,8 @@ const NAMES: &str = "the handle rejects the name of a lock that is empty or too 
 
 /// One name is a prefix of the other, and the locks are independent.
 const NAMES_IN_USE: [&str; 3] = ["lock", "lock", "lock-2"];
+/// The longest name that the manual allows.
+const NAME_BYTES_MAX: usize = 4_078;
 
 /// A lock or a won election, with what the rules need to know of it.
 pub(super) struct Held {
@@ -51,6 +52,7 @@ pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
         1..3 => return leave_queue(actor).await,
         3..7 => try_lock(actor, &name, ttl).await?,
         7..9 => actor.store.timeout(actor.duration(500), lock(actor, &name, ttl)).await.transpose()?,
+        9 => Some(lock(actor, &"n".repeat(NAME_BYTES_MAX).into(), ttl).await?),
         _ => Some(lock(actor, &name, ttl).await?),
     };
     let Some(held) = held else { return Ok(()) };
@@ -121,7 +123,7 @@ async fn leave_queue(actor: &Actor) -> Result<(), Error> {
 }
 
 async fn use_invalid_name(actor: &Actor) -> Result<(), Error> {
-    let name = "n".repeat(actor.one_of(&[0, KEY_BYTES_MAX]));
+    let name = "n".repeat(actor.one_of(&[0, NAME_BYTES_MAX + 1]));
     let is_rejected = matches!(actor.store.lock(&name, ENDLESS_TTL).await, Err(Error::Rejected(_)));
     actor.ensure(NAMES, is_rejected, || format!("Store::lock does not reject a name of {} bytes", name.len()));
     Ok(())

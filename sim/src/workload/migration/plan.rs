@@ -12,6 +12,8 @@ const START_SYNCS: u64 = 80;
 const SEAL_SYNCS: u64 = 10;
 /// The share of runs whose clients wait for the end of the start. In the others the first write races with it.
 const WAITS_PER_MILLE: u32 = 750;
+/// The share of runs in which no member seals its files in time.
+const STALLED_SEAL_PER_MILLE: u32 = 100;
 
 /// Turns a drawn plan into a migration. Returns the words that follow the name of the preset.
 pub(crate) fn draw(plan: &mut RunPlan) -> String {
@@ -36,6 +38,9 @@ pub(crate) fn draw(plan: &mut RunPlan) -> String {
         delay_clients(plan, started_ms + rng.between(1_000, 3_000));
     }
     crash_the_first_write(plan, rng);
+    if rng.chance(STALLED_SEAL_PER_MILLE) {
+        stall_the_seal(plan, rng);
+    }
     plan.faults.sort_by_key(|fault| fault.at_ms);
     let variants: String = variants.iter().map(|variant| format!(" {}", name_of(variant))).collect();
     format!("{variants}{features}")
@@ -112,6 +117,17 @@ fn crash_the_first_write(plan: &mut RunPlan, rng: &mut SplitMix) {
     for _ in 0..rng.below(5) {
         let kind = if rng.chance(200) { FaultSpec::IsolateLeader } else { draw_crash(plan.nodes, rng) };
         add(plan, burst_ms + rng.below(seal_ms), rng.skewed(1, 1_000), kind);
+    }
+}
+
+/// The seal takes longer than the first write waits for the cutover.
+fn stall_the_seal(plan: &mut RunPlan, rng: &mut SplitMix) {
+    let Some(&burst_ms) = plan.workload.bursts_ms.iter().min() else { return };
+    plan.knobs.insert("fanout.cutover_timeout".to_owned(), 2_000);
+    for node in 1..=plan.nodes {
+        let ms = rng.between(1_000, 2_000);
+        let fault = DiskFault::SlowSyncs { victim: Victim::Node(node), class: FileClass::Other, ms };
+        add(plan, burst_ms, 3_000, FaultSpec::Disk(fault));
     }
 }
 

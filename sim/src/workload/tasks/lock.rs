@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use model::api::kv::{Put, TxnOp};
+use futures_util::future::join_all;
+use model::api::kv::{KvRequest, Put, TxnOp};
 use model::api::lease::LeaseRequest;
 use model::api::lock::{Acquire, AcquireMethod, LeaderKey, LockRequest, LockResponse, Malformed};
 use model::api::{ByteString, Request, Response};
@@ -53,6 +54,8 @@ pub(crate) enum Flow {
     IfPunctual(Box<Task>),
     /// Reads a lock until nobody waits for it.
     AwaitNoWaiter(ByteString),
+    /// Wins an election. Then proclaims two values and compacts to the second, all at once.
+    ProclaimAndCompact { campaign: Acquire, values: [ByteString; 2] },
 }
 
 impl Flow {
@@ -80,6 +83,14 @@ impl Flow {
                     let Outcome::Ok(Response::Lock(LockResponse::Status { waiting: 1.., .. })) = status else { return };
                     SimRuntime::sleep(Duration::from_millis(100)).await;
                 }
+            }
+            Self::ProclaimAndCompact { campaign, values } => {
+                let call = session.send_for(acquire(campaign), Duration::from_millis(WAIT_MS_MAX)).await;
+                let Some(entry) = call.as_ref().and_then(held) else { return };
+                let proclaim = |value| Request::Lock(LockRequest::Proclaim { leader: Some(entry.clone()), value });
+                let [first, second] = values.clone().map(proclaim);
+                let compact = Request::Kv(KvRequest::Compact { revision: entry.rev + 2, physical: false });
+                join_all([first, second, compact].map(|request| session.send(request))).await;
             }
         }
     }

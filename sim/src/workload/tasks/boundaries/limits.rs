@@ -9,9 +9,12 @@ use model::call::Protocol;
 use model::state::KEY_BYTES_MAX;
 use model::state::leases::TTL_S_MAX;
 use model::state::settings::NESTING_MAX;
+use quorate_kv::api::PutRequest;
+use quorate_kv::{KvCommand, V4_WORK_BUDGET};
 
 use super::{around, chooses_lease_ids, lease, put};
 use crate::workload::features::Feature;
+use crate::workload::options::request_bytes_max;
 use crate::workload::tasks::{Draw, Task, auth, idempotency, kv, lock, watch};
 
 /// Of a user or a role.
@@ -21,6 +24,10 @@ const DOCUMENT_DEPTH_MAX: usize = 96;
 const LOCK_NAME_BYTES_MAX: usize = 4_078;
 const HOLDER_BYTES_MAX: usize = 1_024;
 const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
+/// The range of the knob `apply.txn_read_bytes_max`.
+const READ_BYTES: (u64, u64) = (64 << 10, 128 << 10);
+/// Shorter values would need too many reads to reach that limit.
+const LONG_VALUE_BYTES_MIN: usize = 4_000;
 
 const TOO_LONG_IDEMPOTENCY_KEY: &str = text(&padded::<{ IDEMPOTENCY_KEY_BYTES_MAX + 1 }>("", ""));
 /// The name, and the holder, has one byte too many.
@@ -29,20 +36,51 @@ const TOO_LONG_LOCKS: [[&str; 4]; 2] = [
     ["POST", "/locks/lock/long", text(&padded::<{ HOLDER_BYTES_MAX + 14 }>(r#"{"holder":""#, r#""}"#)), "too-large"],
 ];
 
+type DrawAtLimit = fn(&mut Draw<'_>) -> Task;
+
+/// Draws from the limits that the run's features and the operation's protocol have.
 pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
-    match draw.rng.below(8) {
-        0 if draw.has(Feature::Users) => Some(long_name(draw)),
-        1 if chooses_lease_ids(draw) => {
-            let ttl_s = TTL_S_MAX + draw.one_of(&[-1, 0, 1]);
-            Some(lease(LeaseRequest::Grant { id: 0, ttl_s }))
-        }
-        2 if draw.is_rest() => Some(deep_document(draw)),
-        3 if draw.protocol == Protocol::Grpc && draw.has(Feature::Transactions) => Some(deep_txn(draw)),
-        3..6 => Some(long_key(draw)),
-        6 if draw.is_rest() && draw.has(Feature::Locks) => Some(long_lock(draw)),
-        7 if draw.is_rest() && draw.has(Feature::Idempotency) => Some(long_idempotency_key(draw)),
-        _ => None,
-    }
+    let is_rest = draw.is_rest();
+    let has_txns = draw.has(Feature::Transactions);
+    let all: [(bool, DrawAtLimit); 9] = [
+        (true, long_key),
+        (draw.has(Feature::Users), long_name),
+        (chooses_lease_ids(draw), long_ttl),
+        (is_rest, deep_document),
+        (draw.protocol == Protocol::Grpc && has_txns, deep_txn),
+        (is_rest && draw.has(Feature::Locks), long_lock),
+        (is_rest && draw.has(Feature::Idempotency), long_idempotency_key),
+        (!is_rest && draw.has(Feature::Options), long_request),
+        (is_rest && has_txns && draw.workload.padding_bytes >= LONG_VALUE_BYTES_MIN, long_read),
+    ];
+    let available: Vec<_> = all.into_iter().filter_map(|(is_available, task)| is_available.then_some(task)).collect();
+    Some(draw.one_of(&available)(draw))
+}
+
+fn long_ttl(draw: &mut Draw<'_>) -> Task {
+    let ttl_s = TTL_S_MAX + draw.one_of(&[-1, 0, 1]);
+    lease(LeaseRequest::Grant { id: 0, ttl_s })
+}
+
+/// A put whose encoding has about the small size limit that some nodes have.
+fn long_request(draw: &mut Draw<'_>) -> Task {
+    let key = draw.key();
+    let bytes_max = request_bytes_max(draw.workload);
+    let request = PutRequest { key: key.to_vec().into(), value: vec![0; bytes_max].into(), ..PutRequest::default() };
+    // The limit applies to the encoding of this version.
+    let overhead = KvCommand::Put(request.into()).encode_for(V4_WORK_BUDGET).len() - bytes_max;
+    let bytes = around(draw, bytes_max - overhead);
+    let value = draw.value_of(bytes);
+    put(draw, key, value, 0)
+}
+
+/// A transaction that reads one value so often that it is near the drawn read limit of a write.
+fn long_read(draw: &mut Draw<'_>) -> Task {
+    let key = draw.key();
+    let value = draw.value();
+    let times = draw.rng.between(READ_BYTES.0, READ_BYTES.1) as usize / value.len() + 1;
+    let reads = vec![TxnOp::Range(Range::of(KeyRange::key(key.clone()))); times];
+    Task::Sequence(vec![put(draw, key, value, 0), KvRequest::Txn(Txn::of(reads)).into()])
 }
 
 /// Writes a key of about the maximum length, reads or watches it, and deletes it.
@@ -98,8 +136,12 @@ fn deep_txn(draw: &mut Draw<'_>) -> Task {
 /// Acquires a lock whose name or holder has about the maximum length.
 fn long_lock(draw: &mut Draw<'_>) -> Task {
     let shorter = draw.rng.below(2) as usize;
-    let (name, holder) = match draw.rng.below(4) {
-        0 => return Task::Send(Request::Lock(LockRequest::Malformed(draw.one_of(&TOO_LONG_LOCKS)))),
+    let (name, holder) = match draw.rng.below(3) {
+        0 => {
+            return Task::Sequence(
+                TOO_LONG_LOCKS.map(|it| Task::Send(Request::Lock(LockRequest::Malformed(it)))).into(),
+            );
+        }
         1 => (format!("lock/{}", "k".repeat(LOCK_NAME_BYTES_MAX - shorter - 5)), draw.unique_name()),
         _ => ("lock/long".to_owned(), padded_name(draw, HOLDER_BYTES_MAX - shorter)),
     };

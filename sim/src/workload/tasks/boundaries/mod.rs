@@ -1,7 +1,8 @@
-//! Requests just below, at and above the thresholds of the run and the limits of the APIs, and names that are reused
-//! after their deletion. Random sizes hardly ever meet a threshold exactly.
+//! Requests just below, at and above the thresholds of the run and the limits of the APIs, names that are reused
+//! after their deletion, and requests that race. Random sizes hardly ever meet a threshold exactly.
 
 mod limits;
+mod races;
 mod reuse;
 mod thresholds;
 
@@ -18,10 +19,11 @@ pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
     if draw.has(Feature::Bulk) {
         return None;
     }
-    match draw.rng.below(10) {
+    match draw.rng.below(12) {
         0..3 => thresholds::draw_size(draw),
         3..6 => thresholds::draw_count(draw),
-        6..8 => limits::draw(draw),
+        6..9 => limits::draw(draw),
+        9 => races::draw(draw),
         _ => reuse::draw(draw),
     }
 }
@@ -47,4 +49,10 @@ fn lease(request: LeaseRequest) -> Task {
 /// Only etcd's API lets a client choose the id of a lease.
 fn chooses_lease_ids(draw: &Draw<'_>) -> bool {
     draw.has(Feature::Leases) && !draw.is_rest()
+}
+
+/// The first of 256 ids that only this operation uses.
+fn lease_id(draw: &Draw<'_>) -> i64 {
+    let (client, serial) = draw.id;
+    (1 << 62 | client << 32 | serial << 8).cast_signed()
 }

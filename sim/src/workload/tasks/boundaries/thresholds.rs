@@ -4,7 +4,7 @@ use model::api::kv::{Delete, KvRequest, List, Put, Txn, TxnOp};
 use model::api::lease::LeaseRequest;
 use model::api::{ByteString, KeyRange};
 
-use super::{around, chooses_lease_ids, lease, put};
+use super::{around, chooses_lease_ids, lease, lease_id, put};
 use crate::workload::features::Feature;
 use crate::workload::tasks::{Draw, Task, kv, watch};
 
@@ -82,10 +82,4 @@ fn keys_of_a_lease(draw: &mut Draw<'_>, count: usize) -> Task {
     let mut tasks = vec![lease(LeaseRequest::Grant { id, ttl_s: 1 }), write_keys(draw, count, id)];
     tasks.extend(draw.chance(500).then(|| lease(LeaseRequest::Revoke { id })));
     Task::Sequence(tasks)
-}
-
-/// The first of 256 ids that only this operation uses.
-fn lease_id(draw: &Draw<'_>) -> i64 {
-    let (client, serial) = draw.id;
-    (1 << 62 | client << 32 | serial << 8).cast_signed()
 }

@@ -1,0 +1,47 @@
+//! Clients that exhaust a limit of the server, without any fault.
+
+use quorate_sim::plan::Workload;
+
+use super::{READY_MS, Situation, every};
+use crate::workload::features::Feature::{Bulk, Grpc, Idempotency, Quota, Rest, Transactions, Users};
+
+/// Reads of all bulk data compete for memory and threads. The first burst loads the data.
+pub(super) fn concurrent_large_reads(it: &mut Situation) {
+    it.knob("rejection.read_memory_timeout", 1, 20);
+    // As in every run with bulk data.
+    it.plan.knobs.remove("apply.sweep_keys_max");
+    it.knob("scan.short_threads_max", 1, 2);
+    let workload = Workload {
+        clients: 4,
+        bursts_ms: every(1_300, READY_MS, 2),
+        burst_ops: 5,
+        pause_ms_max: 0,
+        read_per_mille: 1_000,
+        ..Workload::default()
+    };
+    it.clients(&[Grpc, Bulk], workload);
+}
+
+/// Transactions with a small work budget scan keys that were deleted since the last commit.
+pub(super) fn scans_of_deleted_keys(it: &mut Situation) {
+    it.knob("rejection.tombstones_percent", 3, 5);
+    let workload = Workload {
+        clients: 4,
+        keys: 24,
+        bursts_ms: every(1_000, READY_MS, 2),
+        burst_ops: 20,
+        read_per_mille: 0,
+        delete_per_mille: 400,
+        ..Workload::default()
+    };
+    it.clients(&[Grpc, Transactions, Quota], workload);
+}
+
+/// Users write faster than their idempotency records age.
+pub(super) fn idempotent_writes_of_few_users(it: &mut Situation) {
+    it.knob("apply.idempotency_records_max", 24, 30);
+    it.knob("apply.idempotency_age_min", 1_500, 2_000);
+    let bursts_ms = every(800, READY_MS, 2);
+    let workload = Workload { clients: 4, bursts_ms, burst_ops: 15, read_per_mille: 0, ..Workload::default() };
+    it.clients(&[Rest, Users, Idempotency], workload);
+}

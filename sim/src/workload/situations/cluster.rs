@@ -1,0 +1,76 @@
+//! Nodes that stop, leave or lose their quorum while clients wait for them.
+
+use quorate_sim::plan::{FaultSpec, MemberFault, Victim, Workload};
+
+use super::{READY_MS, Situation, every};
+use crate::workload::features::Feature::{Grpc, Locks, Rest, Watches};
+
+/// A leader is asked to stop when it can neither commit its writes nor close its log.
+pub(super) fn stop_with_stalled_disk(it: &mut Situation) {
+    it.knob("stop.drain_timeout", 500, 800);
+    it.knob("stop.step_timeout", 500, 800);
+    it.knob("leadership.transfer_timeout", 300, 500);
+    it.clients(&[Rest], Workload { clients: 6, bursts_ms: vec![READY_MS], burst_ops: 20, ..Workload::default() });
+    let at_ms = READY_MS + it.rng.between(5, 40);
+    // The shorter stalls end during the stop.
+    let stall_ms = it.rng.between(1_500, 4_500);
+    it.fault(at_ms, stall_ms, FaultSpec::DiskStall(Victim::Leader));
+    it.fault(at_ms + 10, 1_500, FaultSpec::IsolateLeader);
+    it.fault(at_ms + 40, 4_500, FaultSpec::Member(MemberFault::Restart(Victim::Leader)));
+}
+
+/// A member is removed while it has slow writes in flight.
+pub(super) fn removal_during_writes(it: &mut Situation) {
+    it.plan.setup.sync_us_max = it.rng.between(20_000, 50_000);
+    it.knob("member_changes.removal_grace", 10, 15);
+    let bursts_ms = vec![READY_MS];
+    let workload = Workload { clients: 10, bursts_ms, burst_ops: 15, read_per_mille: 0, ..Workload::default() };
+    it.clients(&[Rest], workload);
+    let victim = if it.rng.chance(500) { Victim::Leader } else { Victim::Node(it.any_node()) };
+    it.fault(READY_MS + 10, 1_000, FaultSpec::Member(MemberFault::Remove(victim)));
+}
+
+/// Each process commits a few new keys, and so leaves a short value file.
+pub(super) fn restarts_between_writes(it: &mut Situation) {
+    it.plan.setup.snapshot_every_entries = 3;
+    it.knob("store_gc.short_files_max", 3, 4);
+    let bursts_ms = every(1_500, READY_MS, 5);
+    for burst_ms in &bursts_ms {
+        it.fault(burst_ms + 700, 20, FaultSpec::KillAll);
+    }
+    let workload = Workload {
+        clients: 2,
+        keys: 200,
+        bursts_ms,
+        burst_ops: 3,
+        read_per_mille: 0,
+        padding_bytes: 100,
+        ..Workload::default()
+    };
+    it.clients(&[Rest], workload);
+}
+
+/// Clients keep watching while no node has a leader.
+pub(super) fn watchers_without_quorum(it: &mut Situation) {
+    it.knob("watch.leaderless_checks_max", 2, 2);
+    let workload = Workload { clients: 10, bursts_ms: every(1_100, READY_MS, 2), burst_ops: 8, ..Workload::default() };
+    it.clients(&[Rest, Grpc, Watches], workload);
+    isolate_all(it);
+}
+
+/// Clients give up waiting for a lock while no node can remove their entries.
+pub(super) fn waiters_without_quorum(it: &mut Situation) {
+    it.knob("lock.dequeue_attempts", 1, 1);
+    it.knob("lock.retry_grace", 1, 200);
+    let workload = Workload { clients: 10, bursts_ms: vec![READY_MS], burst_ops: 12, ..Workload::default() };
+    it.clients(&[Rest, Grpc, Locks], workload);
+    isolate_all(it);
+}
+
+/// Cuts all links during the first burst, for longer than a request waits.
+fn isolate_all(it: &mut Situation) {
+    it.knob("leadership.contact_timeouts", 2, 2);
+    let at_ms = READY_MS + it.rng.between(100, 300);
+    it.fault(at_ms, 5_000, FaultSpec::Partition(vec![1]));
+    it.fault(at_ms, 5_000, FaultSpec::Link(2, 3));
+}

@@ -1,0 +1,130 @@
+//! Disks that are full, slow or corrupt just when a node depends on them.
+
+use quorate_sim::plan::{DiskFault, FaultSpec, Place, Rot, Victim, Workload};
+use quorate_sim::platform::FileClass;
+
+use super::{NODES, READY_MS, Situation, all_nodes, every};
+use crate::workload::features::Feature::{Backups, Rest};
+
+/// Disks fill while the logs hold more than the reserve, and clients ask for backups.
+pub(super) fn full_with_long_log(it: &mut Situation) {
+    it.plan.setup.snapshot_every_entries = it.rng.between(10, 30);
+    it.plan.setup.keep_entries = 200;
+    it.knob("durable_wait.disk_full_timeout", 0, 400);
+    let padding_bytes = it.padding_bytes(14_000, 20_000);
+    let bursts_ms = every(550, READY_MS, 4);
+    let workload =
+        Workload { clients: 6, bursts_ms, burst_ops: 6, read_per_mille: 200, padding_bytes, ..Workload::default() };
+    it.clients(&[Rest, Backups], workload);
+    for victim in all_nodes().take(it.any_node() as usize) {
+        let at_ms = READY_MS + it.rng.between(1_000, 1_100);
+        fill(it, victim, at_ms, 2_500);
+    }
+}
+
+/// The leader is lost while all disks are full, so a node with a full disk must campaign.
+pub(super) fn full_without_leader(it: &mut Situation) {
+    it.plan.setup.snapshot_every_entries = 10;
+    it.knob("leadership.full_disk_timeouts", 2, 3);
+    let bursts_ms = every(1_400, READY_MS + 100, 2);
+    let workload = Workload { clients: 4, bursts_ms, burst_ops: 8, padding_bytes: 10_000, ..Workload::default() };
+    it.clients(&[Rest], workload);
+    for victim in all_nodes() {
+        fill(it, victim, READY_MS, 4_000);
+    }
+    let at_ms = READY_MS + it.rng.between(500, 1_500);
+    it.fault(at_ms, 2_500, FaultSpec::Kill(Victim::Leader));
+}
+
+/// Overwrites keep the stores rewriting in slow steps, and their disks fill repeatedly.
+pub(super) fn full_during_rewrite(it: &mut Situation) {
+    it.plan.setup.snapshot_every_entries = 3;
+    it.plan.setup.keep_entries = 2;
+    let workload = Workload {
+        keys: 20,
+        bursts_ms: every(1_500, READY_MS, 3),
+        burst_ops: 18,
+        pause_ms_max: 150,
+        read_per_mille: 0,
+        padding_bytes: it.padding_bytes(4_000, 8_000),
+        ..Workload::default()
+    };
+    it.clients(&[Rest], workload);
+    for victim in all_nodes() {
+        let ms = it.rng.between(10, 40);
+        it.disk_fault(READY_MS, 5_000, DiskFault::SlowSyncs { victim, class: FileClass::Store, ms });
+        for earliest_ms in every(1_500, READY_MS + 1_000, 3) {
+            let at_ms = earliest_ms + it.rng.below(500);
+            fill(it, victim, at_ms, 400);
+        }
+    }
+}
+
+/// A commit takes longer than a backup waits for it.
+pub(super) fn slow_commit_during_backup(it: &mut Situation) {
+    it.knob("durable_wait.timeout", 2_000, 2_400);
+    let workload = Workload { clients: 5, bursts_ms: vec![READY_MS + 100], burst_ops: 15, ..Workload::default() };
+    it.clients(&[Rest, Backups], workload);
+    for victim in all_nodes() {
+        let ms = it.rng.between(500, 2_500);
+        it.disk_fault(READY_MS, 4_000, DiskFault::SlowSyncs { victim, class: FileClass::Store, ms });
+    }
+}
+
+/// A store loses a write, and its node loses power before another commit can hide that.
+pub(super) fn lost_write_before_power_loss(it: &mut Situation) {
+    it.plan.setup.snapshot_every_entries = 3;
+    let bursts_ms = every(500, READY_MS, 9);
+    let victim = Victim::Node(it.any_node());
+    for burst_ms in &bursts_ms {
+        // Either the commits of the burst or those of the restart lose the write.
+        let at_ms = burst_ms + if it.rng.chance(500) { 0 } else { 250 };
+        let nth = it.rng.between(1, 6) as u32;
+        it.disk_fault(at_ms, 0, DiskFault::LoseWrite { victim, elsewhere: false, nth });
+        it.fault(burst_ms + 200, 20, FaultSpec::PowerLoss(victim));
+    }
+    it.clients(&[Rest], Workload { clients: 2, keys: 30, bursts_ms, burst_ops: 3, ..Workload::default() });
+}
+
+/// A node with a corrupt store pulls a large state over a slow link, which breaks repeatedly.
+pub(super) fn interrupted_rebuild(it: &mut Situation) {
+    const CORRUPT_MS: u64 = READY_MS + 1_200;
+    it.plan.setup.snapshot_every_entries = 10;
+    it.plan.setup.keep_entries = 2;
+    it.plan.setup.store_cache_bytes = 0;
+    it.knob("rebuild.resume_timeout", 0, 500);
+    it.knob("snapshot.chunk_bytes", 2_000, 4_000);
+    let workload = Workload {
+        clients: 4,
+        keys: 24,
+        bursts_ms: vec![READY_MS, CORRUPT_MS + 200],
+        burst_ops: 12,
+        read_per_mille: 200,
+        delete_per_mille: 0,
+        padding_bytes: it.padding_bytes(10_000, 16_000),
+        ..Workload::default()
+    };
+    it.clients(&[Rest], workload);
+    let node = it.any_node();
+    let victim = Victim::Node(node);
+    // Most blocks belong to values, whose corruption the node finds only when it reads them.
+    for _ in 0..24 {
+        let pick = it.rng.next();
+        let rot = DiskFault::Rot { victim, place: Place::Store, rot: Rot::NoiseSector, pick, power: true };
+        it.disk_fault(CORRUPT_MS, 100, rot);
+    }
+    let kib_per_s = it.rng.between(80, 120);
+    it.fault(CORRUPT_MS, 4_500, FaultSpec::SlowLink(node, kib_per_s));
+    for at_ms in every(700, CORRUPT_MS + 700, 5) {
+        for peer in (1..=NODES).filter(|peer| *peer != node) {
+            it.fault(at_ms, 0, FaultSpec::Reset(peer, node));
+        }
+    }
+    let at_ms = CORRUPT_MS + it.rng.between(1_000, 2_000);
+    it.fault(at_ms, 1_200, FaultSpec::Partition(vec![node]));
+}
+
+fn fill(it: &mut Situation, victim: Victim, at_ms: u64, for_ms: u64) {
+    let room_kib = it.rng.below(12);
+    it.disk_fault(at_ms, for_ms, DiskFault::Full { victim, room_kib, restart: false });
+}

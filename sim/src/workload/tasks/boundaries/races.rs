@@ -1,0 +1,61 @@
+//! Requests that are sent together, so that one arrives between two steps of another.
+
+use model::api::cluster::ClusterRequest;
+use model::api::lease::LeaseRequest;
+use model::api::lock::{Acquire, AcquireMethod, LockRequest};
+use model::api::{ByteString, Request};
+
+use super::{lease, lease_id, put};
+use crate::workload::features::Feature;
+use crate::workload::tasks::{Draw, Task, auth, lock};
+
+/// How long a client waits for a lock that nobody else wants, or observes it.
+const WAIT_MS: u64 = 300;
+/// More than any drawn limit on the queries that a member answers at once.
+const QUERIES: usize = 5;
+
+pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
+    let task = if !draw.is_rest() {
+        (draw.has(Feature::Elections) && draw.has(Feature::History)).then(|| overtaken_observer(draw))?
+    } else if draw.has(Feature::Locks) && draw.chance(600) {
+        revoked_winner(draw)
+    } else {
+        draw.has(Feature::Maintenance).then(health_reports)?
+    };
+    Some(auth::as_root(draw, task))
+}
+
+/// Each report queries all members.
+fn health_reports() -> Task {
+    Task::Concurrent(vec![Task::Send(ClusterRequest::Health.into()); QUERIES])
+}
+
+/// A new value of the leader is compacted before its observer reads it.
+fn overtaken_observer(draw: &mut Draw<'_>) -> Task {
+    let id = lease_id(draw);
+    let name = ByteString::from(format!("election/{}", draw.unique_name()));
+    let observer = Task::SendFor(Request::Lock(LockRequest::Observe { name: name.clone() }), WAIT_MS);
+    let campaign = Acquire { name, lease: id, value: draw.unique_name().into(), method: AcquireMethod::Campaign };
+    let values = [(); 2].map(|()| draw.unique_name().into());
+    let leader = Task::Lock(lock::Flow::ProclaimAndCompact { campaign, values });
+    Task::Sequence(vec![lease(LeaseRequest::Grant { id, ttl_s: 1 }), Task::Concurrent(vec![observer, leader])])
+}
+
+/// Two requests share an entry, so the first must write it again when it wins. The lease is revoked just before that.
+fn revoked_winner(draw: &mut Draw<'_>) -> Task {
+    let id = lease_id(draw);
+    let name = format!("lock/{}", draw.unique_name()).into();
+    let method = AcquireMethod::Post { ttl_s: None, wait_ms: None };
+    let request = Acquire { name, lease: id, value: ByteString::default(), method };
+    let waiter = Task::SendFor(Request::Lock(LockRequest::Acquire(request)), WAIT_MS);
+    let key = draw.key();
+    let value = draw.value_of(0);
+    // To enqueue, a waiter also makes a read and a write.
+    let revocation = Task::Sequence(vec![
+        lease(LeaseRequest::TimeToLive { id, keys: false }),
+        put(draw, key, value, 0),
+        lease(LeaseRequest::Revoke { id }),
+    ]);
+    let race = Task::Concurrent(vec![waiter.clone(), waiter, revocation]);
+    Task::Sequence(vec![lease(LeaseRequest::Grant { id, ttl_s: 1 }), race])
+}
