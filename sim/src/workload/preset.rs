@@ -103,8 +103,14 @@ impl Preset {
         {
             return other.draw(seed);
         }
-        let mut plan = if self == Self::Situations { situations::draw(seed) } else { self.draw_freely(seed) };
+        let mut plan = if self == Self::Situations { self.draw_situation(seed) } else { self.draw_freely(seed) };
         knobs::adapt(&mut plan);
+        plan
+    }
+
+    fn draw_situation(self, seed: u64) -> RunPlan {
+        let mut plan = situations::draw(seed);
+        plan.workload.api = format!("{} {}", name_of(&self), plan.workload.api);
         plan
     }
 

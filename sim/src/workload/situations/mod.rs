@@ -11,7 +11,6 @@ use quorate_sim::SplitMix;
 use quorate_sim::plan::{DiskFault, FaultSpec, RunPlan, TimedFault, Victim, Workload};
 
 use super::features::{Feature, name_of};
-use super::preset::Preset;
 use crate::knobs;
 
 const NODES: u32 = 3;
@@ -38,7 +37,7 @@ const SITUATIONS: &[fn(&mut Situation)] = &[
     clients::idempotent_writes_of_few_users,
 ];
 
-/// The plan of a seed, before its knobs are [adapted](knobs::adapt).
+/// The plan of a seed, before its knobs are [adapted](knobs::adapt). Its `api` has only the features.
 pub(super) fn draw(seed: u64) -> RunPlan {
     let mut situation = Situation::new(seed);
     SITUATIONS[(seed % SITUATIONS.len() as u64) as usize](&mut situation);
@@ -74,8 +73,7 @@ impl Situation {
     /// Sets the clients and their features.
     fn clients(&mut self, features: &[Feature], workload: Workload) {
         let words: Vec<_> = features.iter().map(name_of).collect();
-        let api = format!("{} {}", name_of(&Preset::Situations), words.join(" "));
-        self.plan.workload = Workload { api, ..workload };
+        self.plan.workload = Workload { api: words.join(" "), ..workload };
     }
 
     /// Draws a knob from a part of its range.
@@ -112,14 +110,12 @@ fn every(interval_ms: u64, first_ms: u64, count: u64) -> Vec<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::workload::preset::features_of;
 
     #[test]
     fn every_situation_is_valid_and_keeps_its_knobs_in_their_ranges() {
         let specs = knobs::all();
         for plan in (0..20 * SITUATIONS.len() as u64).map(draw) {
             plan.check().expect("a situation is a valid plan");
-            features_of(&plan).expect("its features are known");
             assert_eq!(plan.maintenance(), None, "{plan}");
             for (name, value) in &plan.knobs {
                 assert!(specs.iter().any(|knob| knob.name == name && knob.drawn.contains(value)), "{name}: {value}");
