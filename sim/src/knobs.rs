@@ -16,6 +16,9 @@ const CHANGED_PER_MILLE: [u32; 5] = [0, 100, 300, 500, 800];
 /// The starts of the names of the knobs that make a node reject a valid request without a fault.
 const REJECTING: [&str; 3] = ["rejection.", "apply.idempotency_records_max", "apply.idempotency_bytes_max"];
 
+/// The links of a single region.
+const SMALL_SOCKETS_LATENCY_US_MAX: u64 = 5_000;
+
 const CHUNK_BYTES: &str = "snapshot.chunk_bytes";
 /// The bytes of a write in the state, besides its padding.
 const ROW_BYTES: u64 = 100;
@@ -57,6 +60,10 @@ pub fn adapt(plan: &mut RunPlan) {
     if plan.maintenance().is_some() {
         // Such a run requires that every request succeeds.
         plan.knobs.retain(|name, _| !REJECTING.iter().any(|start| name.starts_with(start)));
+    }
+    if plan.setup.latency_us > SMALL_SOCKETS_LATENCY_US_MAX {
+        // Each write would wait for the previous one to arrive, which multiplies the round trips.
+        plan.knobs.remove("config.socket_bytes");
     }
     // Only on a slow link does a transfer take long enough to be interrupted within a value.
     let has_slow_link = plan.slowest_link_ms() > 0 && !plan.knobs.is_empty();

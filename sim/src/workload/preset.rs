@@ -13,7 +13,7 @@ use crate::knobs;
 
 /// How many of 1000 seeds of the mixed workload are runs of another preset. A new row changes no earlier share.
 const MIXED_SHARES: &[(Preset, u64)] =
-    &[(Preset::Applications, 80), (Preset::Library, 40), (Preset::Migration, 30), (Preset::Situations, 60)];
+    &[(Preset::Applications, 80), (Preset::Library, 40), (Preset::Migration, 30), (Preset::Situations, 100)];
 /// The length of a burst in a run with a program, which makes its own load.
 const PROBES_PER_BURST_MAX: u32 = 4;
 
@@ -121,6 +121,7 @@ impl Preset {
             plan.workload.api = format!("{}{}", name_of(&self), Activities::draw(program.activities, seed));
             plan.workload.clients = 1;
             plan.workload.burst_ops = plan.workload.burst_ops.min(PROBES_PER_BURST_MAX);
+            situations::add_slow_partition(&mut plan);
         } else {
             self.draw_features(&mut plan);
         }

@@ -11,6 +11,7 @@ use quorate_core::tuning::ms;
 
 use crate::fault_model::DATA_DIR;
 use crate::plan::{Maintenance, RunPlan};
+use crate::platform::LinkProfile;
 
 quorate_core::tuning! {
     /// The fields of [`NodeConfig`] that a plan sets like knobs. Here a default is the simulator's. The production code
@@ -42,6 +43,8 @@ quorate_core::tuning! {
         streams_max: usize = 64, drawn 3..=6;
         /// The concurrent inbound handshakes.
         handshakes_max: usize = 64, drawn 2..=4;
+        /// Not a field: how many unread bytes block the next write to a socket, so that frames wait in the send queue.
+        socket_bytes: usize = 256 << 10, drawn 1..=16 << 10;
         /// The idle timeout of a snapshot transfer. At least three pings.
         snapshot_silence_ms: u64 = 10_000, drawn 1_500..=3_000;
     }
@@ -87,6 +90,11 @@ pub(super) fn of_node(plan: &RunPlan, number: u32) -> NodeConfig {
     }
     config.store_thresholds = store_thresholds(plan.seed);
     config
+}
+
+/// A link with this minimum latency.
+pub(crate) fn link(latency_us: u64) -> LinkProfile {
+    LinkProfile { latency_ns: latency_us * 1_000, window_bytes: SETTINGS.socket_bytes.get(), ..LinkProfile::default() }
 }
 
 fn transport() -> TransportConfig {

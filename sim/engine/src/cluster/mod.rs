@@ -29,7 +29,7 @@ use crate::launcher::Launcher;
 use crate::monitor::{ObservedMachine, RunMonitor, WorkMax};
 use crate::operator::{MemberRemoval, OperatorApi};
 use crate::plan::RunPlan;
-use crate::platform::{DiskProfile, Drive, LinkProfile, Machine, SimRuntime, SimWake, World, WorldConfig, global_now};
+use crate::platform::{DiskProfile, Drive, Machine, SimRuntime, SimWake, World, WorldConfig, global_now};
 use crate::process::{LiveNode, ProcessHandle};
 use crate::property::{DELETES_OLD_STORES, REPLICAS_AGREE, STOPS_IN_TIME, STORE_COUNTS_ITS_ROWS};
 use crate::trace::Trace;
@@ -172,7 +172,7 @@ impl SimCluster {
             short_reads_per_mille: plan.setup.short_reads_per_mille,
             ..DiskProfile::default()
         };
-        let link = LinkProfile { latency_ns: plan.setup.latency_us * 1_000, ..LinkProfile::default() };
+        let link = config::link(plan.setup.latency_us);
         let disk_of = |n: u32| {
             let kib_per_s = plan.setup.disks_kib_per_s.get(n as usize - 1).filter(|rate| **rate > 0);
             let flush_ns_per_kib = disk.flush_ns_per_kib + kib_per_s.map_or(0, |rate| 1_000_000_000 / rate);

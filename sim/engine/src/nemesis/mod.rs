@@ -10,11 +10,11 @@ use std::time::Duration;
 use openraft_rt::AsyncRuntime;
 use quorate_check::history::Violation;
 
-use crate::cluster::{DueRejection, NodeSnapshot, SimCluster};
+use crate::cluster::{DueRejection, NodeSnapshot, SimCluster, config};
 use crate::fault_model::ExitCause;
 use crate::monitor::RunMonitor;
 use crate::plan::{DiskFault, FaultSpec, Maintenance, MemberFault, RunPlan, TimedFault, Victim};
-use crate::platform::{LinkProfile, LookUps, SimRuntime, StalledConnections, global_now};
+use crate::platform::{LookUps, SimRuntime, StalledConnections, global_now};
 use crate::process::ProcessHandle;
 use crate::property::STEADY;
 use crate::trace::Event;
@@ -264,7 +264,7 @@ impl<'a> Nemesis<'a> {
                 }
             }
             FaultEnd::Latency => {
-                let usual = LinkProfile { latency_ns: self.plan.setup.latency_us * 1_000, ..LinkProfile::default() };
+                let usual = config::link(self.plan.setup.latency_us);
                 network.set_profile(&usual);
             }
             FaultEnd::LookUps => network.set_look_ups(LookUps::Quick),
@@ -417,7 +417,7 @@ fn inject(cluster: &mut SimCluster, fault: &TimedFault) -> Option<FaultEnd> {
             Some(FaultEnd::LinkSpeed(*node))
         }
         FaultSpec::Latency(ms) => {
-            let slow = LinkProfile { latency_ns: ms * 1_000_000, ..LinkProfile::default() };
+            let slow = config::link(ms * 1_000);
             cluster.world.network().set_profile(&slow);
             Some(FaultEnd::Latency)
         }

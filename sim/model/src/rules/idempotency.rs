@@ -52,7 +52,8 @@ pub(super) fn merge_attempts(run: &Run<'_>, coverage: &mut Coverage) -> Result<V
         }
     }
     for attempts in by_key.into_values() {
-        if may_outlive_record(run, &attempts) {
+        if may_outlive_record(run, &Vec::from_iter(&attempts)) {
+            check_pairs(run, &attempts)?;
             calls.extend(attempts.into_iter().filter(|it| !it.is_retry()).map(|it| it.call));
         } else {
             calls.extend(merge(attempts, run.environment.thresholds.idempotency_response_bytes, coverage)?);
@@ -68,13 +69,25 @@ fn is_too_early(run: &Run<'_>, call: &Call) -> bool {
 }
 
 /// Whether an attempt may have been applied after the record of another one was evicted. Both then take effect.
-fn may_outlive_record(run: &Run<'_>, attempts: &[Attempt]) -> bool {
+fn may_outlive_record(run: &Run<'_>, attempts: &[&Attempt]) -> bool {
     let steps = &run.timeline.steps;
     let first = attempts.iter().map(|it| *run.timeline.window(&it.call).start()).min().unwrap_or(0);
-    let end = |it: &Attempt| if it.is_unknown() { steps.len() - 1 } else { *run.timeline.window(&it.call).end() };
+    let end = |it: &&Attempt| if it.is_unknown() { steps.len() - 1 } else { *run.timeline.window(&it.call).end() };
     let last = attempts.iter().map(end).max().unwrap_or(0);
     let span = steps[last].context.time.saturating_sub(steps[first].context.time);
     attempts.len() > 1 && span >= run.environment.thresholds.idempotency_lifetime
+}
+
+/// A key can be taken again after its record has expired, but not twice within the lifetime of one record.
+fn check_pairs(run: &Run<'_>, attempts: &[Attempt]) -> Result<(), Violation> {
+    let recorded: Vec<_> = attempts.iter().filter(|it| !it.is_retry() && it.is_recorded()).collect();
+    for (index, attempt) in recorded.iter().copied().enumerate() {
+        let shares_record = |it: &&Attempt| it.has_user_of(attempt) && !may_outlive_record(run, &[it, attempt]);
+        if let Some(first) = recorded[..index].iter().copied().find(shares_record) {
+            return Err(attempt.contradicts(IDEMPOTENT, first));
+        }
+    }
+    Ok(())
 }
 
 /// The calls that remain of the attempts under one key. A response of up to `kept_bytes` is kept for retries.

@@ -45,3 +45,21 @@ pub(super) fn idempotent_writes_of_few_users(it: &mut Situation) {
     let workload = Workload { clients: 4, bursts_ms, burst_ops: 15, read_per_mille: 0, ..Workload::default() };
     it.clients(&[Rest, Users, Idempotency], workload);
 }
+
+/// Clients return to their idempotency keys when the records have expired, but are not all evicted yet.
+pub(super) fn idempotency_keys_after_their_expiry(it: &mut Situation) {
+    it.knob("apply.idempotency_age_max", 2_000, 2_000);
+    it.knob("apply.idempotency_evicted_max", 1, 1);
+    // A full table would evict the records before they expire.
+    it.plan.knobs.remove("apply.idempotency_records_max");
+    it.plan.knobs.remove("apply.idempotency_bytes_max");
+    let workload = Workload {
+        clients: 10,
+        bursts_ms: every(2_600, READY_MS, 2),
+        burst_ops: 16,
+        pause_ms_max: 0,
+        read_per_mille: 0,
+        ..Workload::default()
+    };
+    it.clients(&[Rest, Idempotency], workload);
+}

@@ -2,7 +2,7 @@
 
 use quorate_sim::plan::{FaultSpec, MemberFault, Victim, Workload};
 
-use super::{READY_MS, Situation, every};
+use super::{NODES, READY_MS, Situation, every};
 use crate::workload::features::Feature::{Grpc, Locks, Rest, Watches};
 
 /// A leader is asked to stop when it can neither commit its writes nor close its log.
@@ -73,4 +73,23 @@ fn isolate_all(it: &mut Situation) {
     let at_ms = READY_MS + it.rng.between(100, 300);
     it.fault(at_ms, 5_000, FaultSpec::Partition(vec![1]));
     it.fault(at_ms, 5_000, FaultSpec::Link(2, 3));
+}
+
+/// A follower is cut off from the responses to its forwarded writes. Its sockets are full, so its connections close
+/// with frames that were sent and others that were not.
+pub(super) fn partition_after_forwarded_writes(it: &mut Situation) {
+    it.knob("config.socket_bytes", 1, 16);
+    it.knob("config.writes_in_flight_max", 8, 32);
+    let workload = Workload {
+        clients: 10,
+        bursts_ms: vec![READY_MS],
+        burst_ops: 12,
+        pause_ms_max: 0,
+        read_per_mille: 0,
+        ..Workload::default()
+    };
+    it.clients(&[Rest], workload);
+    let at_ms = READY_MS + it.rng.between(10, 40);
+    let node = it.rng.between(2, NODES.into()) as u32;
+    it.fault(at_ms, 4_000, FaultSpec::Partition(vec![node]));
 }

@@ -36,6 +36,25 @@ pub(super) fn full_without_leader(it: &mut Situation) {
     it.fault(at_ms, 2_500, FaultSpec::Kill(Victim::Leader));
 }
 
+/// The writes of a follower commit, but it neither gets their responses nor applies them. When it retries them, the
+/// disks of the others are full.
+pub(super) fn full_before_a_retry(it: &mut Situation) {
+    it.plan.setup.segment_kib = 32;
+    it.knob("config.writes_in_flight_max", 8, 32);
+    let bursts_ms = every(500, READY_MS, 3);
+    let padding_bytes = it.padding_bytes(6_000, 10_000);
+    let workload =
+        Workload { clients: 10, bursts_ms, burst_ops: 3, read_per_mille: 0, padding_bytes, ..Workload::default() };
+    it.clients(&[Rest], workload);
+    let follower = Victim::Node(it.rng.between(2, NODES.into()) as u32);
+    it.fault(READY_MS - 10, 3_500, FaultSpec::DiskStall(follower));
+    it.fault(READY_MS - 10, 2_000, FaultSpec::DelayedResponses(Victim::Leader));
+    let at_ms = READY_MS + it.rng.between(1, 15);
+    for victim in all_nodes().filter(|victim| *victim != follower) {
+        fill(it, victim, at_ms, 3_500);
+    }
+}
+
 /// Overwrites keep the stores rewriting in slow steps, and their disks fill repeatedly.
 pub(super) fn full_during_rewrite(it: &mut Situation) {
     it.plan.setup.snapshot_every_entries = 3;

@@ -6,10 +6,12 @@
 mod clients;
 mod cluster;
 mod disks;
+mod programs;
 
 use quorate_sim::SplitMix;
 use quorate_sim::plan::{DiskFault, FaultSpec, RunPlan, TimedFault, Victim, Workload};
 
+pub(super) use self::programs::add_slow_partition;
 use super::features::{Feature, name_of};
 use crate::knobs;
 
@@ -24,17 +26,20 @@ const SITUATIONS: &[fn(&mut Situation)] = &[
     disks::full_with_long_log,
     disks::full_without_leader,
     disks::full_during_rewrite,
+    disks::full_before_a_retry,
     disks::slow_commit_during_backup,
     disks::lost_write_before_power_loss,
     disks::interrupted_rebuild,
     cluster::stop_with_stalled_disk,
     cluster::removal_during_writes,
     cluster::restarts_between_writes,
+    cluster::partition_after_forwarded_writes,
     cluster::watchers_without_quorum,
     cluster::waiters_without_quorum,
     clients::concurrent_large_reads,
     clients::scans_of_deleted_keys,
     clients::idempotent_writes_of_few_users,
+    clients::idempotency_keys_after_their_expiry,
 ];
 
 /// The plan of a seed, before its knobs are [adapted](knobs::adapt). Its `api` has only the features.

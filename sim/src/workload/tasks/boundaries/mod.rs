@@ -19,11 +19,11 @@ pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
     if draw.has(Feature::Bulk) {
         return None;
     }
-    match draw.rng.below(12) {
+    match draw.rng.below(14) {
         0..3 => thresholds::draw_size(draw),
         3..6 => thresholds::draw_count(draw),
         6..9 => limits::draw(draw),
-        9 => races::draw(draw),
+        9..11 => races::draw(draw),
         _ => reuse::draw(draw),
     }
 }

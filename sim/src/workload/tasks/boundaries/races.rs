@@ -17,8 +17,8 @@ const QUERIES: usize = 5;
 pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
     let task = if !draw.is_rest() {
         (draw.has(Feature::Elections) && draw.has(Feature::History)).then(|| overtaken_observer(draw))?
-    } else if draw.has(Feature::Locks) && draw.chance(600) {
-        revoked_winner(draw)
+    } else if draw.has(Feature::Locks) && draw.chance(800) {
+        if draw.chance(400) { revoked_winner(draw) } else { abandoned_attempt(draw) }
     } else {
         draw.has(Feature::Maintenance).then(health_reports)?
     };
@@ -58,4 +58,20 @@ fn revoked_winner(draw: &mut Draw<'_>) -> Task {
     ]);
     let race = Task::Concurrent(vec![waiter.clone(), waiter, revocation]);
     Task::Sequence(vec![lease(LeaseRequest::Grant { id, ttl_s: 1 }), race])
+}
+
+/// Two attempts share an entry. The client of the second leaves while the holder's release is in flight, so its
+/// removal of the entry races with the win of the first.
+fn abandoned_attempt(draw: &mut Draw<'_>) -> Task {
+    let id = lease_id(draw);
+    let name = ByteString::from(format!("lock/{}", draw.unique_name()));
+    let method = AcquireMethod::Post { ttl_s: None, wait_ms: None };
+    let [holder, waiter] =
+        [id, id + 1].map(|lease| Acquire { name: name.clone(), lease, value: draw.unique_name().into(), method });
+    let attempt = |linger_ms| {
+        Task::Lock(lock::Flow::Wait { request: waiter.clone(), idempotency_key: None, timeout_ms: 100, linger_ms })
+    };
+    let attempts = Task::Sequence(vec![attempt(2 * WAIT_MS), attempt(draw.rng.skewed(1, 20))]);
+    let grants = [id, id + 1].map(|id| lease(LeaseRequest::Grant { id, ttl_s: 2 }));
+    Task::Sequence(vec![Task::Concurrent(grants.into()), Task::Lock(lock::Flow::Hold(holder, attempts.into()))])
 }

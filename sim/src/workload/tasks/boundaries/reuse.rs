@@ -1,10 +1,11 @@
 //! An object is deleted, and another is created under its name at once. Nothing of the first may show in the second.
 
-use model::api::KeyRange;
 use model::api::auth::{Access, AuthRequest, Change, NewPassword};
 use model::api::kv::{Delete, Get, KvRequest};
 use model::api::lease::LeaseRequest;
+use model::api::{ByteString, KeyRange};
 
+use super::thresholds::{PREFIX, write_keys};
 use super::{chooses_lease_ids, lease, put};
 use crate::workload::features::Feature;
 use crate::workload::tasks::{Draw, Task, auth};
@@ -12,10 +13,13 @@ use crate::workload::tasks::{Draw, Task, auth};
 /// The ids of leases that all clients reuse.
 const LEASE_IDS: [i64; 2] = [7, -7];
 const NAME: &str = "reused";
+/// More keys than a delete with a drawn threshold and the next two writes sweep.
+const SWEPT_KEYS: (u64, u64) = (12, 24);
 
 pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
-    match draw.rng.below(4) {
-        0 | 1 if chooses_lease_ids(draw) => Some(lease_id(draw)),
+    match draw.rng.below(6) {
+        0 if chooses_lease_ids(draw) => Some(lease_id(draw)),
+        3..6 if draw.allows_history() => Some(during_sweep(draw)),
         2 if draw.has(Feature::Users) => Some(user_or_role(draw)),
         _ => draw.allows_history().then(|| key(draw)),
     }
@@ -34,6 +38,26 @@ fn lease_id(draw: &mut Draw<'_>) -> Task {
     }
     tasks.push(lease(LeaseRequest::TimeToLive { id, keys: true }));
     Task::Sequence(tasks)
+}
+
+/// Many keys are deleted at once, by their prefix or with their lease. Their range and the id of the lease are reused
+/// before the store has swept them.
+fn during_sweep(draw: &mut Draw<'_>) -> Task {
+    let id = if chooses_lease_ids(draw) && draw.chance(750) { super::lease_id(draw) } else { 0 };
+    let count = draw.rng.between(SWEPT_KEYS.0, SWEPT_KEYS.1) as usize;
+    let writes = write_keys(draw, count, id);
+    let key = ByteString::from(format!("{PREFIX}{}", draw.one_of(&["0", "9", "z"])));
+    let value = draw.value_of(0);
+    let again = put(draw, key.clone(), value, id);
+    let read = KvRequest::Get(Get { key, ..Get::default() }).into();
+    // Concurrent requests reach the log in this order, and mostly without a tick between them.
+    if id == 0 {
+        let delete = KvRequest::Delete(Delete { range: KeyRange::prefix(PREFIX), prev_kv: false }).into();
+        return Task::Sequence(vec![writes, Task::Concurrent(vec![delete, again]), read]);
+    }
+    let grant = lease(LeaseRequest::Grant { id, ttl_s: 2 });
+    let reuse = Task::Concurrent(vec![lease(LeaseRequest::Revoke { id }), grant.clone(), again]);
+    Task::Sequence(vec![grant, writes, reuse, read])
 }
 
 /// The second key has its own version, create revision and lease.

@@ -9,7 +9,7 @@ use crate::workload::features::Feature;
 use crate::workload::tasks::{Draw, Task, kv, watch};
 
 /// The keys of a batch.
-const PREFIX: &str = "a/n";
+pub(super) const PREFIX: &str = "a/n";
 /// A threshold may count the key and the headers of a row, an entry or a message. They take at most this much.
 const OVERHEAD_BYTES_MAX: u64 = 80;
 
@@ -30,9 +30,9 @@ pub(super) fn draw_count(draw: &mut Draw<'_>) -> Option<Task> {
     let threshold = draw.one_of(thresholds);
     let count = around(draw, threshold as usize).max(1);
     Some(match draw.rng.below(8) {
-        0 | 1 if chooses_lease_ids(draw) => leases(draw, count),
-        2 if chooses_lease_ids(draw) => keys_of_a_lease(draw, count),
-        3 if draw.has(Feature::Watches) && !draw.is_rest() => {
+        0..3 if chooses_lease_ids(draw) => leases(draw, count.max(2)),
+        3 if chooses_lease_ids(draw) => keys_of_a_lease(draw, count),
+        4 if draw.has(Feature::Watches) && !draw.is_rest() => {
             let writes = write_keys(draw, count, 0);
             let watchers = watch::herd(draw, vec![KeyRange::prefix(PREFIX); count], count as u64 + 1);
             Task::Sequence(vec![writes, watchers])
@@ -45,7 +45,7 @@ pub(super) fn draw_count(draw: &mut Draw<'_>) -> Option<Task> {
 }
 
 /// Writes keys in one revision, or in concurrent requests.
-fn write_keys(draw: &mut Draw<'_>, count: usize, lease: i64) -> Task {
+pub(super) fn write_keys(draw: &mut Draw<'_>, count: usize, lease: i64) -> Task {
     let is_atomic = draw.has(Feature::Transactions) && draw.chance(600);
     let mut puts = Vec::new();
     for number in 0..count {
@@ -55,7 +55,18 @@ fn write_keys(draw: &mut Draw<'_>, count: usize, lease: i64) -> Task {
     if is_atomic {
         return KvRequest::Txn(Txn::of(puts.into_iter().map(TxnOp::Put))).into();
     }
-    Task::Concurrent(puts.into_iter().map(|it| put(draw, it.key, it.value, lease)).collect())
+    let puts = puts.into_iter().map(|it| put(draw, it.key, it.value, lease)).collect();
+    together(draw, puts)
+}
+
+/// Concurrent requests, which the server may batch. Some of their clients give up while the batch is in flight.
+fn together(draw: &mut Draw<'_>, requests: Vec<Task>) -> Task {
+    let impatient_per_mille = draw.one_of(&[0, 400]);
+    let requests = requests.into_iter().map(|task| match task {
+        Task::Send(request) if draw.chance(impatient_per_mille) => Task::SendFor(request, draw.rng.skewed(1, 15)),
+        task => task,
+    });
+    Task::Concurrent(requests.collect())
 }
 
 /// Deletes the keys of a batch at once, or lists them in pages of about their number.
@@ -68,12 +79,12 @@ fn use_keys(draw: &mut Draw<'_>, count: usize) -> Task {
     Task::Kv(kv::Flow::Pages(KvRequest::List(List { prefix: PREFIX.into(), limit, ..List::default() })))
 }
 
-/// Leases that are renewed together, and expire together.
+/// Leases that are renewed together. Their TTLs differ, so that a response for another lease shows.
 fn leases(draw: &mut Draw<'_>, count: usize) -> Task {
     let ids: Vec<i64> = (0..count as i64).map(|number| lease_id(draw) + number).collect();
-    let grants = ids.iter().map(|id| lease(LeaseRequest::Grant { id: *id, ttl_s: 1 }));
+    let grants = ids.iter().map(|id| lease(LeaseRequest::Grant { id: *id, ttl_s: 1 + id % 2 }));
     let renewals = ids.iter().map(|id| lease(LeaseRequest::Renew { id: *id }));
-    Task::Sequence(vec![Task::Concurrent(grants.collect()), Task::Concurrent(renewals.collect())])
+    Task::Sequence(vec![Task::Concurrent(grants.collect()), together(draw, renewals.collect())])
 }
 
 /// A lease whose keys go with it, when it is revoked or expires.
