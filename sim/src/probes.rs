@@ -1,22 +1,23 @@
 //! The [probes](quorate_core::tuning) that a long sweep must hit.
-//!
-//! A count that a sweep reaches only a few times would miss any minimum now and then. So a rare situation has no
-//! minimum: it must occur once, in a sweep that is long enough to make that certain.
 
 use std::collections::BTreeSet;
 
+use model::coverage::PROBE;
 use quorate_sim::run::Stats;
 
-use crate::knobs;
-
-/// A sweep of this many seeds must hit every probe.
-pub const SEEDS_MIN: u64 = 20_000;
+use crate::{knobs, workload};
 
 /// The names in the calls of `probe!`, one on each line, from `build.rs`.
 const MARKED: &str = include_str!(concat!(env!("OUT_DIR"), "/probes.txt"));
 
-/// The marked branches, and both sides of every knob.
+/// The probes of the production code, and the rare situations that the rules count.
 pub fn all() -> Vec<&'static str> {
+    let rare = workload::goals().into_iter().filter(|(_, least)| *least == PROBE).map(|(name, _)| name);
+    of_production().into_iter().chain(rare).collect()
+}
+
+/// The marked branches, and both sides of every knob.
+fn of_production() -> Vec<&'static str> {
     MARKED.lines().chain(knobs::of_production().into_iter().flat_map(|knob| knob.probes)).collect()
 }
 
@@ -39,7 +40,7 @@ mod tests {
 
     #[test]
     fn names_of_probes_have_an_area_and_are_unique() {
-        assert_eq!(all().into_iter().find(|probe| !probe.contains(": ")), None);
+        assert_eq!(of_production().into_iter().find(|probe| !probe.contains(": ")), None);
         let mut seen = BTreeSet::new();
         let repeated: Vec<_> = all().into_iter().filter(|probe| !seen.insert(*probe)).collect();
         assert!(repeated.is_empty(), "one hit would count for several branches: {repeated:?}");

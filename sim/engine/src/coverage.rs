@@ -10,6 +10,12 @@ use crate::run::Stats;
 pub const SEEDS_MIN: u64 = 1_000;
 /// With fewer seeds a sweep is not expected to crash at every crash point.
 pub const SEEDS_MIN_FOR_POINTS: u64 = 2_000;
+/// With fewer seeds a sweep is not expected to hit every probe.
+pub const SEEDS_MIN_FOR_PROBES: u64 = 20_000;
+
+/// In place of a minimum: the target is so rare that a sweep would miss any minimum now and then. It must occur once in
+/// [`SEEDS_MIN_FOR_PROBES`] seeds.
+const PROBE: u64 = 0;
 
 /// Each target, and its minimum count per thousand seeds.
 const REACHED: [(&str, u64); 58] = [
@@ -115,7 +121,8 @@ pub fn missing(seeds: u64, stats: &Stats, own: &[(&str, u64)]) -> Vec<String> {
     let mut own = BTreeMap::from_iter(own);
     for (counts, general) in [(&stats.reached, &REACHED[..]), (&stats.disk, &DISKS), (&stats.net, &NET)] {
         for (what, least) in general {
-            require(counts, what, due(own.remove(what).unwrap_or(*least)));
+            let general = if *least == PROBE { u64::from(seeds >= SEEDS_MIN_FOR_PROBES) } else { due(*least) };
+            require(counts, what, own.remove(what).map_or(general, due));
         }
     }
     for (what, least) in own {
@@ -145,7 +152,7 @@ mod tests {
     fn full() -> Stats {
         let all = |names: &mut dyn Iterator<Item = &'static str>| names.map(|name| (name, 1_000_000)).collect();
         Stats {
-            unknown: 1_000,
+            unknown: 1_000_000,
             reached: all(&mut REACHED.iter().chain(&OWN).map(|(what, _)| *what)),
             net: all(&mut NET.iter().map(|(what, _)| *what)),
             disk: all(&mut DISKS.iter().map(|(what, _)| *what)),
@@ -173,8 +180,15 @@ mod tests {
     }
 
     #[test]
+    fn short_sweep_may_miss_a_rare_target() {
+        let mut stats = full();
+        stats.reached.remove("restarts after store corruption");
+        assert_eq!(missing(SEEDS_MIN_FOR_PROBES - 1, &stats, &[]), Vec::<String>::new());
+    }
+
+    #[test]
     fn unreached_situations_are_reported() {
-        assert_eq!(missing(2_000, &full(), &OWN), Vec::<String>::new());
+        assert_eq!(missing(SEEDS_MIN_FOR_PROBES, &full(), &OWN), Vec::<String>::new());
         assert_eq!(missing(SEEDS_MIN - 1, &Stats::default(), &OWN), Vec::<String>::new(), "too few seeds");
         let names = REACHED.iter().chain(&OWN).chain(&DISKS).chain(&NET).map(|(what, _)| *what);
         let names = names.chain(fault_classes()).chain(mistakes()).chain(CRASH_POINTS.iter().map(|point| point.name));
@@ -183,7 +197,7 @@ mod tests {
             for counts in [&mut stats.reached, &mut stats.disk, &mut stats.net, &mut stats.faults, &mut stats.points] {
                 counts.remove(name);
             }
-            let missing = missing(2_000, &stats, &OWN);
+            let missing = missing(SEEDS_MIN_FOR_PROBES, &stats, &OWN);
             assert!(matches!(&missing[..], [line] if line.starts_with(&format!("{name}: 0 times"))), "{missing:?}");
         }
         let missing = missing(1_000, &Stats { points: BTreeMap::new(), ..full() }, &OWN);

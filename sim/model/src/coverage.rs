@@ -5,6 +5,10 @@ use std::collections::BTreeMap;
 /// A situation, and how often a thousand seeds of the mixed workload must reach it: about a third of what they do.
 pub type Goal = (&'static str, u64);
 
+/// In place of a count, for a situation so rare that a sweep would miss any minimum now and then. Like a probe, it must
+/// occur once in a long sweep.
+pub const PROBE: u64 = 0;
+
 /// How often a run reached each goal.
 #[derive(Debug, Default)]
 pub struct Coverage(pub BTreeMap<&'static str, u64>);

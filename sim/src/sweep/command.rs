@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use quorate_sim::coverage::missing;
+use quorate_sim::coverage::{SEEDS_MIN_FOR_PROBES, missing};
 use quorate_sim::run::Stats;
 
 use super::progress::SweepProgress;
@@ -204,7 +204,7 @@ fn verdict<'a>(
 /// What a sweep of the mixed workload should have reached, and did not; one line each.
 fn coverage_gaps(seeds: u64, stats: &Stats) -> Vec<String> {
     let mut gaps = missing(seeds, stats, &goals());
-    if seeds >= probes::SEEDS_MIN {
+    if seeds >= SEEDS_MIN_FOR_PROBES {
         gaps.extend(probes::missed(stats).into_iter().map(|probe| format!("{probe}: no run hit this probe")));
     }
     gaps
@@ -217,7 +217,7 @@ mod tests {
     #[test]
     fn only_a_long_sweep_must_hit_every_probe() {
         let gap = format!("{}: no run hit this probe", probes::all()[0]);
-        assert!(coverage_gaps(probes::SEEDS_MIN, &Stats::default()).contains(&gap));
-        assert!(!coverage_gaps(probes::SEEDS_MIN - 1, &Stats::default()).contains(&gap));
+        assert!(coverage_gaps(SEEDS_MIN_FOR_PROBES, &Stats::default()).contains(&gap));
+        assert!(!coverage_gaps(SEEDS_MIN_FOR_PROBES - 1, &Stats::default()).contains(&gap));
     }
 }
