@@ -3,7 +3,7 @@
 use quorate_sim::plan::{FaultSpec, MemberFault, Victim, Workload};
 
 use super::{READY_MS, Situation, every};
-use crate::workload::features::Feature::{Grpc, Locks, Rest, Watches};
+use crate::workload::features::Feature::{Grpc, Locks, Maintenance, Rest, Watches};
 
 /// A leader is asked to stop when it can neither commit its writes nor close its log.
 pub(super) fn stop_with_stalled_disk(it: &mut Situation) {
@@ -50,11 +50,14 @@ pub(super) fn restarts_between_writes(it: &mut Situation) {
     it.clients(&[Rest], workload);
 }
 
-/// Clients keep watching while no node has a leader.
+/// Clients keep watching, and ask for health reports, while no node has a leader.
 pub(super) fn watchers_without_quorum(it: &mut Situation) {
     it.knob("watch.leaderless_checks_max", 2, 2);
+    // The read of a health report outlasts the handler of the query.
+    it.knob("fanout_handlers.timeout", 560, 590);
+    it.knob("fanout.health_probe_timeout", 600, 700);
     let workload = Workload { clients: 10, bursts_ms: every(1_100, READY_MS, 2), burst_ops: 8, ..Workload::default() };
-    it.clients(&[Rest, Grpc, Watches], workload);
+    it.clients(&[Rest, Grpc, Watches, Maintenance], workload);
     isolate_all(it);
 }
 

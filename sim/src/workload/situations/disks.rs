@@ -78,12 +78,13 @@ pub(super) fn lost_write_before_power_loss(it: &mut Situation) {
     let victim = Victim::Node(it.any_node());
     for burst_ms in &bursts_ms {
         // Either the commits of the burst or those of the restart lose the write.
-        let at_ms = burst_ms + if it.rng.chance(500) { 0 } else { 250 };
+        let at_ms = burst_ms + if it.rng.chance(500) { 0 } else { it.rng.between(210, 250) };
         let nth = it.rng.between(1, 6) as u32;
         it.disk_fault(at_ms, 0, DiskFault::LoseWrite { victim, elsewhere: false, nth });
         it.fault(burst_ms + 200, 20, FaultSpec::PowerLoss(victim));
     }
-    it.clients(&[Rest], Workload { clients: 2, keys: 30, bursts_ms, burst_ops: 3, ..Workload::default() });
+    let workload = Workload { clients: 2, keys: 30, bursts_ms, burst_ops: 3, read_per_mille: 0, ..Workload::default() };
+    it.clients(&[Rest], workload);
 }
 
 /// A node with a corrupt store pulls a large state over a slow link, which breaks repeatedly.
