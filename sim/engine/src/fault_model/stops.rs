@@ -81,8 +81,9 @@ mod tests {
     #[test]
     fn only_delays_during_the_stop_explain_its_timeout() {
         let explains = |period_ms: Range<u64>, clock_steps_ms, timeout_ms| {
-            let periods_ns = vec![period_ms.start * MS..period_ms.end * MS];
-            StopDelays { requested_ns: 10_000 * MS, clock_steps_ms, periods_ns }.explain(timeout_ms, 15_000 * MS)
+            let period_ns = period_ms.start * MS..period_ms.end * MS;
+            let delays = StopDelays { requested_ns: 10_000 * MS, clock_steps_ms, periods_ns: vec![period_ns] };
+            delays.explain(timeout_ms, 15_000 * MS)
         };
         assert!(explains(9_000..14_000, 0, 5_000));
         assert!(!explains(9_000..13_000, 0, 5_000));
