@@ -1,9 +1,11 @@
-//! Clients that exhaust a limit of the server, without any fault.
+//! Clients that exhaust a limit of the server or race with each other, without any fault.
 
 use quorate_sim::plan::Workload;
 
 use super::{READY_MS, Situation, every};
-use crate::workload::features::Feature::{Bulk, Grpc, Idempotency, Quota, Rest, Transactions, Users};
+use crate::workload::features::Feature::{
+    Boundaries, Bulk, Elections, Grpc, History, Idempotency, Quota, Rest, Transactions, Users,
+};
 
 /// Reads of all bulk data compete for memory and threads. The first burst loads the data.
 pub(super) fn concurrent_large_reads(it: &mut Situation) {
@@ -44,4 +46,13 @@ pub(super) fn idempotent_writes_of_few_users(it: &mut Situation) {
     let bursts_ms = every(800, READY_MS, 2);
     let workload = Workload { clients: 4, bursts_ms, burst_ops: 15, read_per_mille: 0, ..Workload::default() };
     it.clients(&[Rest, Users, Idempotency], workload);
+}
+
+/// Leaders of elections proclaim values, and compact them before their observers read them.
+pub(super) fn compactions_beside_observers(it: &mut Situation) {
+    // The two values and the compaction must share a batch.
+    it.knob("config.writes_in_flight_max", 16, 32);
+    let bursts_ms = every(700, READY_MS, 2);
+    let workload = Workload { clients: 4, bursts_ms, burst_ops: 35, ..Workload::default() };
+    it.clients(&[Grpc, History, Elections, Boundaries], workload);
 }

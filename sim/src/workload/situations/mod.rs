@@ -35,6 +35,7 @@ const SITUATIONS: &[fn(&mut Situation)] = &[
     clients::concurrent_large_reads,
     clients::scans_of_deleted_keys,
     clients::idempotent_writes_of_few_users,
+    clients::compactions_beside_observers,
 ];
 
 /// The plan of a seed, before its knobs are [adapted](knobs::adapt). Its `api` has only the features.
