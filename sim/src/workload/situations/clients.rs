@@ -56,3 +56,21 @@ pub(super) fn compactions_beside_observers(it: &mut Situation) {
     let workload = Workload { clients: 4, bursts_ms, burst_ops: 35, ..Workload::default() };
     it.clients(&[Grpc, History, Elections, Boundaries], workload);
 }
+
+/// Clients return to their idempotency keys when the records have expired, but are not all evicted yet.
+pub(super) fn idempotency_keys_after_their_expiry(it: &mut Situation) {
+    it.knob("apply.idempotency_age_max", 2_000, 2_000);
+    it.knob("apply.idempotency_evicted_max", 1, 1);
+    // A full table would evict the records before they expire.
+    it.plan.knobs.remove("apply.idempotency_records_max");
+    it.plan.knobs.remove("apply.idempotency_bytes_max");
+    let workload = Workload {
+        clients: 10,
+        bursts_ms: every(2_600, READY_MS, 2),
+        burst_ops: 16,
+        pause_ms_max: 0,
+        read_per_mille: 0,
+        ..Workload::default()
+    };
+    it.clients(&[Rest, Idempotency], workload);
+}
