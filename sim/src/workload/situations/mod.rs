@@ -39,6 +39,7 @@ const SITUATIONS: &[fn(&mut Situation)] = &[
     clients::concurrent_large_reads,
     clients::scans_of_deleted_keys,
     clients::idempotent_writes_of_few_users,
+    clients::compactions_beside_observers,
     clients::idempotency_keys_after_their_expiry,
 ];
 
