@@ -19,7 +19,7 @@ use super::cluster::rejoin::claimed_error;
 use super::context::NodeContext;
 use super::initial_data::InitialData;
 use super::inner::NodeInner;
-use super::lifecycle::stop_cause;
+use super::lifecycle::{log_failure, stop_cause};
 use super::peer_handler::PeerHandler;
 use super::stop::close_storage;
 use super::{InitialState, Node, NodeConfig, NodeOwner, StartError, StopError, Storage};
@@ -144,6 +144,10 @@ async fn run_startup(
             resources.handles.jobs.push(reader.clone());
             install::install(&config, &opened, record, reader).await?;
             resources.release().await;
+            // After a failed write or sync the disk's content is unknown, so this process must not open the log again.
+            if let Some(error) = log.failure() {
+                return Err(StartError::Consensus(log_failure(&config.storage, &error)));
+            }
             has_installed = true;
             continue;
         }
