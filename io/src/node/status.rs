@@ -9,7 +9,7 @@ use quorate_core::{ClusterId, MemberStatus, Membership, NodeId, Observation, cla
 use super::inner::NodeInner;
 use super::{MissingPeer, Node, StopError};
 use crate::platform::{AsyncRuntime, Platform, Runtime};
-use crate::raft::consensus::SoftStateWatch;
+use crate::raft::consensus::{CurrentTerm, SoftStateWatch, TermReader};
 
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// A node is not ready while one command exceeds the request timeout, and not live after this many timeouts.
@@ -74,7 +74,9 @@ pub struct Leadership {
 
 /// A watch on [`Leadership`].
 pub struct LeadershipWatch<P: Platform> {
+    /// Only signals changes. Its term is the durable one, which on a slow disk is older than its leader.
     soft_state: SoftStateWatch,
+    terms: TermReader,
     seen: Leadership,
     platform: PhantomData<fn() -> P>,
 }
@@ -82,8 +84,8 @@ pub struct LeadershipWatch<P: Platform> {
 impl<P: Platform> LeadershipWatch<P> {
     /// The current value.
     pub fn current(&self) -> Leadership {
-        let state = self.soft_state.current();
-        Leadership { term: state.vote.term, leader: state.leader, is_local: state.leads() }
+        let CurrentTerm { term, leader, is_local } = self.terms.current();
+        Leadership { term, leader, is_local }
     }
 
     /// Waits until the value differs from the previous result; `None` once the node has stopped.
@@ -177,12 +179,13 @@ impl<P: Platform> Node<P> {
     pub fn leadership(&self) -> LeadershipWatch<P> {
         LeadershipWatch {
             soft_state: self.inner.ctx.consensus.watch(),
+            terms: self.inner.ctx.consensus.terms(),
             seen: Leadership::default(),
             platform: PhantomData,
         }
     }
 
-    /// The term of [`leadership`](Self::leadership), without a subscription.
+    /// The newest durable term, without a subscription.
     #[doc(hidden)]
     pub fn term(&self) -> u64 {
         self.inner.ctx.consensus.watched(|state| state.vote.term)

@@ -119,6 +119,11 @@ impl Consensus {
         SoftStateWatch(self.soft_states.clone())
     }
 
+    /// Reads the newest term together with its leader.
+    pub(crate) fn terms(&self) -> TermReader {
+        TermReader(self.metrics.clone())
+    }
+
     /// The current leader and membership.
     pub(crate) fn soft_state(&self) -> SoftState {
         SoftState::new(&self.server_metrics.borrow_watched())
@@ -381,7 +386,7 @@ impl MemberConfig {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SoftState {
     local_id: NodeId,
-    /// This node's last vote, which names the leader that it follows.
+    /// This node's last durable vote. Until a newer one is synced, `leader` may be that of a later term.
     pub(crate) vote: Vote,
     /// The leader, as far as this node knows.
     pub(crate) leader: Option<NodeId>,
@@ -404,11 +409,6 @@ impl SoftState {
         }
     }
 
-    /// Whether this node is the leader, as far as it knows.
-    pub(crate) fn leads(&self) -> bool {
-        self.leader == Some(self.local_id)
-    }
-
     /// The leader, if that is another node.
     pub(crate) fn other_leader(&self) -> Option<NodeId> {
         self.leader.filter(|id| *id != self.local_id)
@@ -429,6 +429,24 @@ async fn publish_soft_states(mut metrics: ServerMetricsWatch, sender: SenderOf<S
         if metrics.changed().await.is_err() {
             return;
         }
+    }
+}
+
+/// Reads the newest term that the node has seen, and its leader.
+pub(crate) struct TermReader(WatchReceiverOf<Types, RaftMetrics<Types>>);
+
+/// A term, and its leader if the node knows one.
+pub(crate) struct CurrentTerm {
+    pub(crate) term: u64,
+    pub(crate) leader: Option<NodeId>,
+    pub(crate) is_local: bool,
+}
+
+impl TermReader {
+    pub(crate) fn current(&self) -> CurrentTerm {
+        let metrics = self.0.borrow_watched();
+        let leader = metrics.current_leader;
+        CurrentTerm { term: metrics.current_term, leader, is_local: leader == Some(metrics.id) }
     }
 }
 
