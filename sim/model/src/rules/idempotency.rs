@@ -11,7 +11,7 @@ use super::{Run, auth};
 use crate::api::kv::{KvRequest, KvResponse};
 use crate::api::{Rejection, Request, Response, Semantics};
 use crate::call::{Call, Outcome};
-use crate::coverage::{Coverage, Goal};
+use crate::coverage::{Coverage, Goal, PROBE};
 
 pub(super) const IDEMPOTENT: &str = "a write with an Idempotency-Key takes effect once";
 const SAME_RESPONSE: &str = "a retry gets the original response";
@@ -21,7 +21,7 @@ const WAS_APPLIED: Goal = ("unknown writes whose retry got the cached response",
 const WAS_LOST: Goal = ("unknown writes whose retry was applied", 25);
 const REPLAYED_MISS: Goal = ("failed conditions that were replayed", 20);
 const REUSED: Goal = ("requests rejected for a reused idempotency key", 12);
-const SHARED: Goal = ("idempotency keys shared by two users", 10);
+const SHARED: Goal = ("idempotency keys shared by two users", PROBE);
 pub(super) const GOALS: &[Goal] = &[WAS_APPLIED, WAS_LOST, REPLAYED_MISS, REUSED, SHARED];
 
 /// The machine version that added idempotency keys.

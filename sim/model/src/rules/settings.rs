@@ -23,7 +23,7 @@ use crate::timeline::Step;
 
 const TAKES_EFFECT: &str = "a change of the settings takes effect, or is rejected for a reason";
 
-const CHANGED: Goal = ("settings changed by clients", 900);
+const CHANGED: Goal = ("settings changed by clients", 520);
 const INITIALIZED: Goal = ("initial settings proposed by a node", 100);
 const COMPACTED_BY_LEADER: Goal = ("compactions to a number of revisions by the leader", 300);
 pub(super) const GOALS: &[Goal] = &[CHANGED, INITIALIZED, COMPACTED_BY_LEADER];

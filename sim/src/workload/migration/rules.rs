@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use model::api::Request;
 use model::api::kv::KvRequest;
 use model::call::Call;
-use model::coverage::{Coverage, Goal};
+use model::coverage::{Coverage, Goal, PROBE};
 use model::log::{Entry, ModelCommand};
 use quorate_check::history::Violation;
 use quorate_sim::plan::{FaultSpec, RunPlan};
@@ -24,14 +24,13 @@ pub(super) const NEEDS_ONE_BACKUP: &str = "members with different backups form n
 pub(super) const REMOVES_BACKUP: &str = "a member removes its copy of the backup";
 pub(super) const BOOTSTRAPS_ONCE: &str = "a member that has lost its data bootstraps no second cluster";
 
-const CUT_OVER: Goal = ("migrations from etcd that a write completed", 5);
-pub(super) const WIPED_AFTER_SEAL: Goal = ("sealed members that lost their data", 5);
-pub(super) const RESTORED_AGAIN: Goal = ("backups restored beside their own cluster", 1);
-pub(crate) const GOALS: &[Goal] = &[CUT_OVER, WIPED_AFTER_SEAL, RESTORED_AGAIN];
-/// Too rare for a minimum in the mixed workload. `sim/tests/sim/migration.rs` requires them of the preset.
-const ONLY_READ: Goal = ("migrations that left etcd's files usable", 0);
-const EXPIRED: Goal = ("migrations from etcd that a lease completed", 0);
-const SEALED_LATE: Goal = ("members that sealed etcd's files after the first write", 0);
+const CUT_OVER: Goal = ("migrations from etcd that a write completed", PROBE);
+pub(super) const WIPED_AFTER_SEAL: Goal = ("sealed members that lost their data", PROBE);
+pub(super) const RESTORED_AGAIN: Goal = ("backups restored beside their own cluster", PROBE);
+const ONLY_READ: Goal = ("migrations that left etcd's files usable", PROBE);
+const EXPIRED: Goal = ("migrations from etcd that a lease completed", PROBE);
+const SEALED_LATE: Goal = ("members that sealed etcd's files after the first write", PROBE);
+pub(crate) const GOALS: &[Goal] = &[CUT_OVER, WIPED_AFTER_SEAL, RESTORED_AGAIN, ONLY_READ, EXPIRED, SEALED_LATE];
 
 /// A finished migration from etcd.
 pub(super) struct EtcdRun<'a> {

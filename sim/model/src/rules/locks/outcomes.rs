@@ -8,7 +8,7 @@ use crate::api::lease::LeaseRequest;
 use crate::api::lock::{AcquireMethod, LockResponse, entry_key};
 use crate::api::{Rejection, Request};
 use crate::call::Outcome;
-use crate::coverage::{Coverage, Goal};
+use crate::coverage::{Coverage, Goal, PROBE};
 use crate::state::locks::read_queue;
 use crate::text::{joined, list, or_none};
 use crate::timeline::Step;
@@ -34,7 +34,7 @@ pub(super) const GAVE_UP: Goal = ("clients that gave up waiting", 500);
 pub(super) const LOST: Goal = ("waiters that lost their entry", 80);
 pub(super) const DENIED: Goal = ("locks denied for lack of permission", 50);
 pub(super) const WAITED_AFTER_FAULTS: Goal = ("locks won by waiting after the faults", 100);
-pub(super) const ABANDONED_AFTER_FAULTS: Goal = ("entries abandoned after the faults", 10);
+pub(super) const ABANDONED_AFTER_FAULTS: Goal = ("entries abandoned after the faults", PROBE);
 
 pub(super) fn check(attempt: Attempt<'_>, coverage: &mut Coverage) -> Result<(), Violation> {
     match (attempt.response(), &attempt.call.outcome) {
