@@ -173,11 +173,10 @@ impl<D: Disk> EtcdDirectory<D> {
     /// A disk error. The directory then counts as not sealed.
     pub fn seal(&self) -> io::Result<()> {
         self.disk.create_dir_all(&self.snap_dir())?;
-        let is_half_replaced = self.exists(&self.snap(MIGRATED_DATABASE))? && self.exists(&self.snap(NEW_MARKER))?;
         match self.database()? {
             Database::Etcd => self.replace_database()?,
             // A crash came between the two renames. Completing them needs no space.
-            Database::Missing if is_half_replaced => self.install_marker()?,
+            Database::Missing if self.has_new_marker()? => self.install_marker()?,
             database => {
                 self.write(&self.snap_dir(), DATABASE, &marker(MIGRATED), database == Database::MigratedMarker)?
             }
@@ -207,6 +206,16 @@ impl<D: Disk> EtcdDirectory<D> {
         drop(file);
         self.disk.rename(&self.snap(DATABASE), &self.snap(MIGRATED_DATABASE))?;
         self.install_marker()
+    }
+
+    /// Whether a complete marker waits to be installed; if so, it is now durable. A failed write leaves a partial one.
+    fn has_new_marker(&self) -> io::Result<bool> {
+        let path = self.snap(NEW_MARKER);
+        if missing_is_none(read_file(&self.disk, &path))?.is_none_or(|content| content[..] != marker(MIGRATED)[..]) {
+            return Ok(false);
+        }
+        self.disk.open(&path, OpenMode::Existing)?.sync()?;
+        Ok(true)
     }
 
     fn install_marker(&self) -> io::Result<()> {

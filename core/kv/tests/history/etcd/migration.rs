@@ -263,6 +263,13 @@ fn a_full_disk_does_not_prevent_a_restart() {
     disk.clone().with(vec![("migrating".to_owned(), Vec::new())]);
     assert!(matches!(start(&disk.full(), OwnData::Member), Ok(EtcdSetup::Nothing)));
     assert!(disk.list("/data/member/snap".as_ref()).unwrap().contains(&"db".to_owned()));
+
+    // A failed write has left an empty marker, which would count as etcd's database.
+    disk.remove("/data/member/snap/db".as_ref()).unwrap();
+    disk.clone().with(vec![("member/snap/db.new".to_owned(), Vec::new())]);
+    for _ in 0..2 {
+        assert!(matches!(start(&disk, OwnData::Member), Ok(EtcdSetup::Nothing)));
+    }
 }
 
 #[test]
