@@ -41,7 +41,9 @@ async fn status(store: Service, _: Empty) -> Result<StatusResponse, Error> {
     let header = store.header_of(&view)?;
     let table = MemberTable::of(&view)?;
     let sizes = store.sizes();
-    let leader = store.node().leadership().current().leader.filter(|_| store.node().has_leader());
+    // A header has the durable term, which on a slow disk is older than that of the leader.
+    let leadership = store.node().leadership().current();
+    let leader = leadership.leader.filter(|_| store.node().has_leader());
     let alarms =
         store.alarms(&view)?.into_iter().map(|alarm| format!("memberID:{} alarm:{} ", alarm.member, alarm.name()));
     let applied = view.applied().map_or(0, |last| last.index);
@@ -51,7 +53,7 @@ async fn status(store: Service, _: Empty) -> Result<StatusResponse, Error> {
         db_size: sizes.total_bytes.cast_signed(),
         leader: leader.map_or(0, |leader| table.public_id(leader)),
         raft_index: applied,
-        raft_term: header.raft_term,
+        raft_term: leadership.term.max(header.raft_term),
         raft_applied_index: applied,
         errors: leader.is_none().then(|| "etcdserver: no leader".to_owned()).into_iter().chain(alarms).collect(),
         db_size_in_use: sizes.in_use_bytes.cast_signed(),
