@@ -8,7 +8,7 @@
 //! after a process exit: if a firewall is the real cause, the old leader continues for up to one heartbeat interval.
 //! A voter whose clock jumps ahead breaks the assumption about the drift.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{self, Ordering};
 use std::time::Duration;
 
 use futures_util::future::FutureExt;
@@ -67,6 +67,7 @@ impl<P: Platform> Node<P> {
             let fence = self.inner.leaders.wait_for_lease().await?;
             let _running = CountGuard::new(&self.inner.leaders.tasks);
             // A transfer that began on another thread before the task was counted does not wait for it.
+            atomic::fence(Ordering::SeqCst);
             if self.inner.leaders.leader_lease().is_none_or(|(current, _)| current != fence) {
                 continue;
             }
@@ -80,6 +81,8 @@ impl<P: Platform> Node<P> {
 impl LeaderState {
     /// Waits up to two heartbeat intervals for the [`while_leader`](Node::while_leader) tasks to end.
     pub(crate) async fn await_leader_tasks(&self) {
+        // With the fence in `while_leader`: either a new task sees the transfer, or the transfer sees the task.
+        atomic::fence(Ordering::SeqCst);
         for _ in 0..8 {
             if self.tasks.load(Ordering::Acquire) == 0 {
                 return;
