@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use quorate_core::tuning::KnobSpec;
+use quorate_core::tuning::{KnobSpec, SNAPSHOT};
 use quorate_sim::SplitMix;
 use quorate_sim::plan::{PlanError, RunPlan};
 
@@ -20,6 +20,8 @@ const REJECTING: [&str; 3] = ["rejection.", "apply.idempotency_records_max", "ap
 const SMALL_SOCKETS_LATENCY_US_MAX: u64 = 5_000;
 
 const CHUNK_BYTES: &str = "snapshot.chunk_bytes";
+/// The start of its drawn range.
+const CHUNK_BYTES_MIN: u64 = 16;
 /// The bytes of a write in the state, besides its padding.
 const ROW_BYTES: u64 = 100;
 /// The limits on the chunks of a snapshot, and on their latencies together.
@@ -78,7 +80,8 @@ fn chunk_bytes_min(plan: &RunPlan) -> u64 {
     // With a history, the state retains every write.
     let state_bytes = workload.operations() * (workload.padding_bytes as u64 + ROW_BYTES);
     let chunks_max = (TRANSFER_US_MAX / plan.setup.latency_us.max(1)).clamp(1, CHUNKS_MAX);
-    state_bytes.div_ceil(chunks_max).max(1)
+    let default = SNAPSHOT.chunk_bytes.default as u64;
+    state_bytes.div_ceil(chunks_max).clamp(CHUNK_BYTES_MIN, default)
 }
 
 /// Each power of two above the start of the range is equally likely, so the value is often the smallest.
@@ -104,19 +107,24 @@ pub fn value(plan: &RunPlan, name: &str) -> u64 {
     })
 }
 
-/// Checks the names of a plan's knobs. A value may be outside the drawn range, for experiments.
+/// Checks the knobs of a plan. A value may be anywhere between the drawn range and the default.
 ///
 /// # Errors
-/// The first unknown name.
+/// The first unknown name, or value with which the production code need not work.
 pub fn check(plan: &RunPlan) -> Result<(), PlanError> {
     let knobs = all();
-    match plan.knobs.keys().find(|name| !knobs.iter().any(|knob| knob.name == *name)) {
-        None => Ok(()),
-        Some(name) => Err(PlanError::Field {
-            field: "knobs".to_owned(),
-            what: format!("{name:?} is not known: `sim knobs` lists the names"),
-        }),
+    let invalid = |what| Err(PlanError::Field { field: "knobs".to_owned(), what });
+    for (name, value) in &plan.knobs {
+        let Some(knob) = knobs.iter().find(|knob| knob.name == name) else {
+            return invalid(format!("{name:?} is not known: `sim knobs` lists the names"));
+        };
+        let min = knob.default.min(*knob.drawn.start());
+        let max = knob.default.max(*knob.drawn.end());
+        if !(min..=max).contains(value) {
+            return invalid(format!("{name:?} is {value}: write a value from {min} to {max}"));
+        }
     }
+    Ok(())
 }
 
 /// The knobs as a table.
@@ -155,9 +163,11 @@ mod tests {
     }
 
     #[test]
-    fn unknown_knob_is_rejected_by_name() {
+    fn unknown_knob_or_impossible_value_is_rejected_by_name() {
         let mut plan = RunPlan::new(0, 3, 1_000);
-        plan.knobs.insert(all()[0].name.to_owned(), 1);
+        plan.knobs.insert(CHUNK_BYTES.to_owned(), CHUNK_BYTES_MIN - 1);
+        assert!(check(&plan).is_err_and(|error| error.to_string().contains("write a value from 16 to 262144")));
+        plan.knobs.insert(CHUNK_BYTES.to_owned(), CHUNK_BYTES_MIN);
         assert!(check(&plan).is_ok());
         plan.knobs.insert("no.such_knob".to_owned(), 1);
         assert!(check(&plan).is_err_and(|error| error.to_string().contains("\"no.such_knob\" is not known")));

@@ -20,7 +20,7 @@ const PROBES_PER_BURST_MAX: u32 = 4;
 /// Which features the clients of a seed use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Preset {
-    /// Each seed draws its features. Some seeds run a program instead.
+    /// Each seed draws its features. Some seeds run one of the last four presets instead.
     #[default]
     Mixed,
     /// Documents and backups, through the REST API.

@@ -126,13 +126,9 @@ impl<'a> Watcher<'a> {
         self.check_revision(at_ns, revision)?;
         let has_started = self.context.is_rest() || revision >= self.create.start_revision;
         let is_true = has_started && revision + 1 >= self.next && self.due().is_none_or(|due| due.revision > revision);
-        require(is_true, PROGRESS_IS_TRUE, || {
-            format!(
-                "the next revision of {} is {}, and its next event is {}",
-                self.create,
-                self.next,
-                or_none(self.due())
-            )
+        require(is_true, PROGRESS_IS_TRUE, || match self.due().filter(|due| due.revision <= revision) {
+            Some(due) => format!("{} has not yet got {due}", self.create),
+            None => format!("{} is already at the later revision {}", self.create, self.next - 1),
         })?;
         self.next = revision + 1;
         self.progress.push(revision);
