@@ -3,9 +3,9 @@
 use quorate_sim::SplitMix;
 use quorate_sim::plan::{FaultSpec, RunPlan, TimedFault};
 
-const PER_MILLE: u32 = 300;
-/// A write through a follower takes four latencies, and must still renew a lease of one second.
-const LATENCY_MS: (u64, u64) = (70, 120);
+const PER_MILLE: u32 = 600;
+/// Late enough to exceed the margin of a lease of one second, and early enough to renew it.
+const LATENCY_MS: (u64, u64) = (58, 72);
 const SLOW_MS: u64 = 1_200;
 /// Longer than such a lease.
 const PARTITION_MS: u64 = 1_800;

@@ -50,14 +50,22 @@ fn during_sweep(draw: &mut Draw<'_>) -> Task {
     let value = draw.value_of(0);
     let again = put(draw, key.clone(), value, id);
     let read = KvRequest::Get(Get { key, ..Get::default() }).into();
-    // Concurrent requests reach the log in this order, and mostly without a tick between them.
     if id == 0 {
         let delete = KvRequest::Delete(Delete { range: KeyRange::prefix(PREFIX), prev_kv: false }).into();
-        return Task::Sequence(vec![writes, Task::Concurrent(vec![delete, again]), read]);
+        return Task::Sequence(vec![writes, in_quick_succession(draw, vec![delete, again]), read]);
     }
     let grant = lease(LeaseRequest::Grant { id, ttl_s: 2 });
-    let reuse = Task::Concurrent(vec![lease(LeaseRequest::Revoke { id }), grant.clone(), again]);
+    let reuse = in_quick_succession(draw, vec![lease(LeaseRequest::Revoke { id }), grant.clone(), again]);
     Task::Sequence(vec![grant, writes, reuse, read])
+}
+
+/// Sends each request after the previous response, or a millisecond after the previous request. Requests that are sent
+/// at the same time reach the log in any order.
+fn in_quick_succession(draw: &mut Draw<'_>, tasks: Vec<Task>) -> Task {
+    if draw.chance(400) {
+        return Task::Sequence(tasks);
+    }
+    Task::Concurrent((0..).zip(tasks).map(|(ms, task)| Task::Sequence(vec![Task::Sleep { ms }, task])).collect())
 }
 
 /// The second key has its own version, create revision and lease.
