@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn short_sweep_may_miss_a_rare_target() {
         let mut stats = full();
-        stats.reached.remove("restarts after store corruption");
+        stats.reached.remove("minority nodes killed");
         assert_eq!(missing(SEEDS_MIN_FOR_PROBES - 1, &stats, &[]), Vec::<String>::new());
     }
 
