@@ -54,7 +54,9 @@ impl Service {
         };
         let (found, has_read) = futures_util::future::join(found, read).await;
         let (space, certificates) = found.ok().and_then(Result::ok).flatten().unwrap_or_default();
-        self.report_with(space, certificates, has_read)
+        // An election may have begun since the read. The report would then say "healthy", and name no leader.
+        let knows_leader = self.node.leadership().current().leader.is_some();
+        self.report_with(space, certificates, has_read && knows_leader)
     }
 
     /// This node's report, with leader contact standing in for the read.
