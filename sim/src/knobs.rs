@@ -1,4 +1,4 @@
-//! The values of the [knobs](quorate_core::tuning) in a run.
+//! The values of the knobs of `quorate_core::tuning` in a run.
 //!
 //! A run has one value of each knob, so all replicas apply commands alike. Like faults, small thresholds mask each
 //! other, so a seed changes only some of them.

@@ -1,4 +1,4 @@
-//! The [probes](quorate_core::tuning) that a long sweep must hit.
+//! The probes of `quorate_core::tuning` that a long sweep must hit.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The thresholds of the state machine: see [`quorate_core::tuning`].
+//! The thresholds of the state machine: see `quorate_core::tuning`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The thresholds of the library: see [`quorate_core::tuning`].
+//! The thresholds of the library: see `quorate_core::tuning`.
 
 pub(crate) mod node;
 pub(crate) mod storage;
