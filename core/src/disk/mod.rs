@@ -314,13 +314,24 @@ pub fn read_file<D: Disk>(disk: &D, path: &Path) -> io::Result<Vec<u8>> {
 /// The first I/O error. `path` is then either the complete old file or the complete new one.
 pub fn replace_file<D: Disk>(disk: &D, path: &Path, content: &[u8]) -> io::Result<()> {
     let temporary = path.with_added_extension("new");
-    let file = disk.open(&temporary, OpenMode::Create)?;
-    file.set_len(0)?;
-    file.write_at(0, content)?;
-    file.sync()?;
-    drop(file);
+    write_file(disk, &temporary, content)?;
     disk.rename(&temporary, path)?;
     disk.sync_dir(path.parent().unwrap_or(Path::new(".")))
+}
+
+/// Creates or overwrites a file, and syncs its content but not its name. An error or a crash may leave a part of it.
+#[doc(hidden)]
+pub fn write_file<D: Disk>(disk: &D, path: &Path, content: &[u8]) -> io::Result<()> {
+    let file = disk.open(path, OpenMode::Create)?;
+    file.set_len(0)?;
+    file.write_at(0, content)?;
+    file.sync()
+}
+
+/// Whether an operation failed for lack of space.
+#[doc(hidden)]
+pub fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::{fmt, io};
 
-use quorate_core::disk::{Disk, File, OpenMode};
+use quorate_core::disk::{Disk, File, OpenMode, is_full};
 use quorate_core::probe;
 
 use crate::platform::{DynDisk, DynFile};
@@ -30,11 +30,6 @@ pub(crate) use deferrable::DeferrableFile;
 pub(crate) const FILE_NAME: &str = "reserve";
 /// The reserve is released in up to this many chunks, because other processes also take free space.
 const CHUNKS: u64 = 16;
-
-/// Whether an operation failed for lack of space.
-pub(crate) fn is_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-}
 
 /// Runs an operation that must not fail for lack of space, spending the reserve if necessary.
 fn with_reserve<T>(reserve: Option<&Reserve>, mut op: impl FnMut() -> io::Result<T>) -> io::Result<T> {

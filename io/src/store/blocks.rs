@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use ::redb::{BackendError, StorageBackend};
-use quorate_core::disk::File;
+use quorate_core::disk::{File, is_full};
 use quorate_core::probe;
 use quorate_core::store_file::{
     BLOCK_BYTES, GROUP_BLOCKS, HEADER_BYTES, Header, Headers, StoreFileError, block_at, checksum, decode_headers,
@@ -33,7 +33,6 @@ use quorate_core::store_file::{
 
 use super::pacer::{Pacer, SEEK_COST};
 use crate::disk::reread::read_checked;
-use crate::reserve::is_full;
 use crate::sync::lock;
 use crate::tuning::storage::STORE_FILES;
 

@@ -4,12 +4,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorate_core::disk::is_full;
 use quorate_core::snapshot::SnapshotError;
 use quorate_core::store_file::FORMAT_VERSION;
 use quorate_core::{LogId, newer_format, store_index};
 
 use crate::disk::jobs::JobsStopped;
-use crate::reserve::is_full;
 
 /// A result whose error is a [`StoreError`] by default.
 pub(crate) type Result<T, E = StoreError> = std::result::Result<T, E>;

@@ -14,7 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_core::disk::{Disk, File, OpenMode, read_file, replace_file};
+use quorate_core::disk::{Disk, File, OpenMode, is_full, read_file, replace_file, write_file};
 use quorate_core::probe;
 
 use super::MemberData;
@@ -199,11 +199,7 @@ impl<D: Disk> EtcdDirectory<D> {
 
     /// The marker is written first. So a full disk leaves the database in its place, and the node can start again.
     fn replace_database(&self) -> io::Result<()> {
-        let file = self.disk.open(&self.snap(NEW_MARKER), OpenMode::Create)?;
-        file.set_len(0)?;
-        file.write_at(0, &marker(MIGRATED))?;
-        file.sync()?;
-        drop(file);
+        write_file(&self.disk, &self.snap(NEW_MARKER), &marker(MIGRATED))?;
         self.disk.rename(&self.snap(DATABASE), &self.snap(MIGRATED_DATABASE))?;
         self.install_marker()
     }
@@ -281,10 +277,6 @@ fn marker(suffix: &str) -> Vec<u8> {
     let mut marker = [MARKER, suffix].concat().into_bytes();
     marker.resize(MARKER_BYTES, b'\n');
     marker
-}
-
-fn is_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// A node reports a data directory that is not a directory when it starts.
