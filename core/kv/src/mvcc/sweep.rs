@@ -121,6 +121,7 @@ pub(crate) fn release(state: &mut dyn StateMut, counter: &mut RevisionCounter, k
     }
     for row in rows(lease) {
         if let Some(fragment) = Fragment::covering(state, &row) {
+            probe!("sweep: a put reuses the id of a lease whose keys are not swept yet", lease_of(&row).is_some());
             fragment.split(state, &row, false);
         }
     }

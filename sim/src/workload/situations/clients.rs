@@ -4,7 +4,7 @@ use quorate_sim::plan::Workload;
 
 use super::{READY_MS, Situation, every};
 use crate::workload::features::Feature::{
-    Boundaries, Bulk, Elections, Grpc, History, Idempotency, Quota, Rest, Transactions, Users,
+    Boundaries, Bulk, Elections, Grpc, History, Idempotency, Leases, Quota, Rest, Transactions, Users,
 };
 
 /// Reads of all bulk data compete for memory and threads. The first burst loads the data.
@@ -37,6 +37,15 @@ pub(super) fn scans_of_deleted_keys(it: &mut Situation) {
         ..Workload::default()
     };
     it.clients(&[Grpc, Transactions, Quota], workload);
+}
+
+/// Clients reuse keys and the ids of leases while the store sweeps their large deletes.
+pub(super) fn reuse_during_sweeps(it: &mut Situation) {
+    it.knob("apply.sweep_keys_max", 2, 3);
+    it.knob("apply.sweep_write_rows", 1, 1);
+    let bursts_ms = every(700, READY_MS, 3);
+    let workload = Workload { clients: 3, bursts_ms, burst_ops: 35, ..Workload::default() };
+    it.clients(&[Grpc, History, Leases, Boundaries], workload);
 }
 
 /// Users write faster than their idempotency records age.

@@ -41,6 +41,7 @@ const SITUATIONS: &[fn(&mut Situation)] = &[
     clients::idempotent_writes_of_few_users,
     clients::compactions_beside_observers,
     clients::idempotency_keys_after_their_expiry,
+    clients::reuse_during_sweeps,
 ];
 
 /// The plan of a seed, before its knobs are [adapted](knobs::adapt). Its `api` has only the features.

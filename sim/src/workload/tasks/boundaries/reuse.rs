@@ -15,6 +15,8 @@ const LEASE_IDS: [i64; 2] = [7, -7];
 const NAME: &str = "reused";
 /// More keys than a delete with a drawn threshold and the next two writes sweep.
 const SWEPT_KEYS: (u64, u64) = (12, 24);
+/// The first and the last of these keys, a new key after them, and new keys among those that are swept last.
+const REUSED_SUFFIXES: [&str; 6] = ["0", "9", "z", "8x", "8y", "8z"];
 
 pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
     match draw.rng.below(6) {
@@ -46,7 +48,7 @@ fn during_sweep(draw: &mut Draw<'_>) -> Task {
     let id = if chooses_lease_ids(draw) && draw.chance(750) { super::lease_id(draw) } else { 0 };
     let count = draw.rng.between(SWEPT_KEYS.0, SWEPT_KEYS.1) as usize;
     let writes = write_keys(draw, count, id);
-    let key = ByteString::from(format!("{PREFIX}{}", draw.one_of(&["0", "9", "z"])));
+    let key = ByteString::from(format!("{PREFIX}{}", draw.one_of(&REUSED_SUFFIXES)));
     let value = draw.value_of(0);
     let again = put(draw, key.clone(), value, id);
     let read = KvRequest::Get(Get { key, ..Get::default() }).into();
