@@ -122,6 +122,19 @@ impl Actor {
     pub(super) fn has_clock_steps(&self) -> bool {
         self.records().plan.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::ClockStep(..)))
     }
+
+    /// The real time in which the slowest clock of the run advances by `duration`.
+    pub(super) fn on_slowest_clock(&self, duration: Duration) -> Duration {
+        const MILLION: u32 = 1_000_000;
+        let plan = &self.records().plan;
+        let initial = plan.setup.clocks.iter().map(|clock| clock.drift_ppm);
+        let later = plan.faults.iter().filter_map(|fault| match fault.kind {
+            FaultSpec::ClockDrift(_, ppm) => Some(ppm),
+            _ => None,
+        });
+        let lag_ppm = initial.chain(later).fold(0, i64::min).unsigned_abs() as u32;
+        duration * MILLION / (MILLION - lag_ppm)
+    }
 }
 
 /// Calls.

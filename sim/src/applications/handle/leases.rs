@@ -20,6 +20,7 @@ use super::writes::{Reported, only, put};
 const GRANTED: &str = "a lease of the handle is granted with its TTL, rounded up to seconds";
 const RENEWED: &str = "a lease of the handle is renewed until it is lost";
 const LOST_IN_TIME: &str = "a lease of the handle is reported as lost before it expires";
+const KEEPS_MARGIN: &str = "a lease of the handle is trusted for at most nine tenths of its TTL after a renewal";
 const LOST_IF_REVOKED: &str = "Lease::lost completes after the lease is revoked";
 const NOT_LOST_EARLY: &str = "Lease::lost completes only after a revocation, or without renewals";
 const REVOKED: &str = "a lease has ended when the handle has revoked it";
@@ -139,6 +140,7 @@ async fn hold(actor: &Actor, granted: &Granted, duration: Duration) -> bool {
     let trusted_ns = Arc::new(AtomicU64::new(0));
     if !actor.has_clock_steps() {
         require_no_expiry(actor, call, lease.id(), trusted_ns.clone());
+        require_margin(actor, call, lease, trusted_ns.clone());
     }
     let began = Moment::now();
     actor.count("calls of Lease::lost");
@@ -164,6 +166,25 @@ fn require_no_expiry(actor: &Actor, call: &Call, id: LeaseId, trusted_ns: Arc<At
         expiry.map_or(Ok(()), |step| {
             let [expired, trusted] = [step.applied_ns, trusted_ns].map(time_text);
             Err(format!("lease {id} expired at {expired}, and Lease::lost had not completed at {trusted}"))
+        })
+    });
+}
+
+/// A holder without its margin is rarely caught by an expiry, which needs a leader and takes a round trip to commit.
+fn require_margin(actor: &Actor, call: &Call, lease: &Lease, trusted_ns: Arc<AtomicU64>) {
+    let id = lease.id();
+    let ttl = lease.ttl();
+    let trusted_ns_max = actor.on_slowest_clock(ttl - ttl / 10).as_nanos() as u64;
+    actor.defer(call, KEEPS_MARGIN, move |_, timeline, _| {
+        let trusted_ns = trusted_ns.load(Ordering::Relaxed);
+        let steps = &timeline.steps[..=timeline.until(trusted_ns)];
+        let Some(stored) = steps.last().and_then(|step| step.state.leases.get(id.0)) else { return Ok(()) };
+        // Cluster time may stand still, so any entry with the time of the renewal may have been another one.
+        let renewal = steps.iter().rfind(|step| step.context.time + ttl <= stored.expiry);
+        let renewed_ns = renewal.map_or(0, |step| step.applied_ns);
+        require(trusted_ns <= renewed_ns + trusted_ns_max, || {
+            let [renewed, trusted] = [renewed_ns, trusted_ns].map(time_text);
+            format!("lease {id} was last renewed at {renewed}, and Lease::lost had not completed at {trusted}")
         })
     });
 }

@@ -4,7 +4,7 @@ use quorate_sim::SplitMix;
 use quorate_sim::plan::{FaultSpec, RunPlan, TimedFault};
 
 const PER_MILLE: u32 = 600;
-/// Late enough to exceed the margin of a lease of one second, and early enough to renew it.
+/// Late enough for a holder that polls its lease to notice, and early enough to renew a lease of one second.
 const LATENCY_MS: (u64, u64) = (58, 72);
 const SLOW_MS: u64 = 1_200;
 /// Longer than such a lease.
