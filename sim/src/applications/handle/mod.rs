@@ -14,6 +14,8 @@ mod cluster;
 mod data;
 mod elections;
 mod history;
+// As a dependency, that crate would compile the simulator once more, for its own subject.
+#[path = "../../../store/src/instance.rs"]
 mod instance;
 mod keys;
 mod leader_tasks;
@@ -145,7 +147,8 @@ impl Application {
 
 impl HostedProgram for Application {
     fn start(&self, node: &Node<SimPlatform>, reporter: Reporter) {
-        let store = instance::attach(node, self.finished.clone());
+        let (store, background) = instance::attach(node, Some(self.finished.clone()));
+        drop(SimRuntime::spawn(background));
         let process = Arc::new(Process::new(node, self.records.clone(), reporter));
         let actor = |label: &str| Actor::new(store.clone(), process.clone(), label);
         for (activity, rounds, round) in ROUNDS.iter().filter(|(activity, ..)| self.activities.has(activity)) {
