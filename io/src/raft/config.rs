@@ -31,6 +31,11 @@ const CHANNEL_MAX: u64 = 1 << 28;
 /// openraft's default for the time that a removed leader keeps leading.
 const STEP_DOWN_MS_MIN: u64 = 150;
 
+/// How long a removed leader keeps leading. Its tasks notice the removal within a heartbeat interval.
+pub(crate) fn step_down_ms(timing: &Timing) -> u64 {
+    STEP_DOWN_MS_MIN.max(2 * timing.heartbeat_ms())
+}
+
 /// openraft's configuration for node `id`. `quiet` starts it without campaigning.
 ///
 /// # Errors
@@ -52,9 +57,8 @@ pub fn raft_config(id: NodeId, timing: &Timing, compaction: &CompactionConfig, q
         enable_pre_vote: Some(true),
         // Otherwise a leader that can send but not receive keeps its followers forever (CheckQuorum).
         quorum_loss_probe_interval: Some(2 * lease),
-        // A leader's tasks notice within a heartbeat interval that it was removed, and must end before its successor's
-        // begin.
-        removed_leader_step_down: StepDownPolicy::After(STEP_DOWN_MS_MIN.max(2 * timing.heartbeat_ms())),
+        // By default, the successor's tasks could begin before those of a removed leader have ended.
+        removed_leader_step_down: StepDownPolicy::After(step_down_ms(timing)),
         // A follower that lost its log must rejoin with a new identity.
         allow_log_reversion: Some(false),
         // A restarted node may have acknowledged a leader lease, and campaigns only after it has expired.

@@ -101,8 +101,8 @@ impl LeaderState {
         }
     }
 
-    /// The fence of this leadership, and the remaining lease time. `None` if this node does not lead, is about to
-    /// transfer leadership, or leads a cluster that it should not have bootstrapped.
+    /// The fence of this leadership, and the remaining lease time. `None` if this node does not lead, is no longer a
+    /// voter, is about to transfer leadership, or leads a cluster that it should not have bootstrapped.
     fn leader_lease(&self) -> Option<(Fence, Duration)> {
         if self.life.is_stopping() || self.cluster.fenced_reason().is_some() {
             return None;

@@ -25,6 +25,7 @@ use super::reads::ReadPath;
 use super::requests::RequestContext;
 use super::writes::WritePath;
 use crate::platform::{AsyncRuntime, Platform, Runtime};
+use crate::raft::config::step_down_ms;
 use crate::raft::consensus::{AttemptResult, MemberConfig};
 use crate::sync::lock;
 use crate::transport::PeerIdentity;
@@ -308,13 +309,14 @@ impl MemberChanges {
                 self.ctx.transport.add_hint(Some(id), &addrs);
             }
             let at = state.committed.log_id();
+            let leader = state.vote.node;
             let members = state.committed;
             let newest = self.ctx.identity.update_membership(at);
             let gone =
                 before.iter().flat_map(MemberConfig::all).filter(|(id, _)| *id != own && members.get(*id).is_none());
             let gone: Vec<_> = gone.collect();
             for (gone, member) in &gone {
-                self.disconnect_later(*gone);
+                self.disconnect_later(*gone, self.removal_grace(*gone == leader));
                 self.cluster.remember_removed(member);
             }
             if !gone.is_empty() {
@@ -324,7 +326,7 @@ impl MemberChanges {
                 // As in a graceful stop: finish the requests in flight, and accept no new ones.
                 self.life.mark_leaving();
                 tracing::info!("this node was removed from its cluster: it finishes the requests in flight, and stops");
-                Runtime::sleep(MEMBER_CHANGES.removal_grace.get()).await;
+                Runtime::sleep(self.removal_grace(own == leader)).await;
                 MEMBER_CHANGES.removal_grace.record(self.writes.pending() > 0);
                 self.writes.drain().await;
                 return self.life.leave().await;
@@ -365,10 +367,20 @@ impl MemberChanges {
         listed_as.is_empty() || self.ctx.config.initial_cluster.members.get(&member.name) == Some(listed_as)
     }
 
-    fn disconnect_later(self: &Arc<Self>, id: NodeId) {
+    /// How long a removed member keeps running, and stays connected. A leader needs the time to transfer the leadership.
+    fn removal_grace(&self, is_leader: bool) -> Duration {
+        let grace = MEMBER_CHANGES.removal_grace.get();
+        if !is_leader {
+            return grace;
+        }
+        let step_down = Duration::from_millis(step_down_ms(&self.ctx.config.timing));
+        grace.max(step_down + 2 * self.ctx.heartbeat())
+    }
+
+    fn disconnect_later(self: &Arc<Self>, id: NodeId, grace: Duration) {
         let this = self.clone();
         self.life.spawn(async move {
-            Runtime::sleep(MEMBER_CHANGES.removal_grace.get()).await;
+            Runtime::sleep(grace).await;
             if let Some(server) = &*lock(&this.ctx.server) {
                 server.disconnect(id);
             }
