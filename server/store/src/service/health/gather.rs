@@ -54,9 +54,10 @@ impl Service {
         };
         let (found, has_read) = futures_util::future::join(found, read).await;
         let (space, certificates) = found.ok().and_then(Result::ok).flatten().unwrap_or_default();
+        let mut report = self.report_with(space, certificates, has_read);
         // An election may have begun since the read. The report would then say "healthy", and name no leader.
-        let knows_leader = self.node.leadership().current().leader.is_some();
-        self.report_with(space, certificates, has_read && knows_leader)
+        report.has_read &= report.leader.is_some();
+        report
     }
 
     /// This node's report, with leader contact standing in for the read.
