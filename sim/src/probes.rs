@@ -29,7 +29,8 @@ pub fn missed(stats: &Stats) -> Vec<&'static str> {
 
 /// How many runs have hit each probe, the rarest first.
 pub fn table(stats: &Stats) -> String {
-    let mut rows: Vec<_> = all().into_iter().map(|probe| (stats.reached.get(probe).unwrap_or(&0), probe)).collect();
+    let mut rows = quorate_sim::coverage::rare(stats);
+    rows.extend(all().into_iter().map(|probe| (stats.reached.get(probe).copied().unwrap_or(0), probe)));
     rows.sort_unstable();
     rows.into_iter().map(|(runs, probe)| format!("{runs:>7}  {probe}\n")).collect()
 }

@@ -261,6 +261,7 @@ impl LogWriter {
         while let Some(next) = self.queue.front() {
             let full = buf.len() + record::encoded_len(next) > self.options.batch_bytes_max;
             if full && buf.len() > BATCH_HEADER_BYTES {
+                probe!("wal: a batch is full");
                 break;
             }
             let start = buf.len();

@@ -44,6 +44,13 @@ crate::tuning! {
         tick_interval: Duration = secs(10), drawn secs(1)..=secs(4);
     }
 
+    /// The tables of a typed state machine.
+    pub const TABLES: TableTuning = "typed_tables" {
+        /// The most rows that an iterator reads at once. Its first read takes one row, so that `Table::first` reads no
+        /// other.
+        batch_rows_max: usize = 64, drawn 1..=8;
+    }
+
     /// The encoding of messages to peers.
     pub const WIRE: WireTuning = "wire" {
         /// Byte strings below this length are copied: a copy is then cheaper than one more slice to send.

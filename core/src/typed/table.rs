@@ -17,12 +17,10 @@ use serde::de::DeserializeOwned;
 
 use super::{EncodeKey, Key, State, decode, encode};
 use crate::machine::StateRef;
+use crate::tuning::TABLES;
 
 const ROW: u8 = 0;
 const CELL: u8 = 1;
-
-/// The most rows that are read at once. The first read takes one row, so that [`Table::first`] reads no other.
-const BATCH_ROWS_MAX: usize = 64;
 
 /// One value of the state, or none.
 pub struct Cell<T> {
@@ -300,7 +298,7 @@ impl<K, V> Iter<'_, K, V> {
             read.push_back((key.clone(), value.clone()));
             read.len() < rows
         });
-        self.rows = if self.read.len() < rows { 0 } else { (rows * 4).min(BATCH_ROWS_MAX) };
+        self.rows = if self.read.len() < rows { 0 } else { TABLES.batch_rows_max.limit(rows * 4) };
         if let Some((last, _)) = self.read.back() {
             self.from = Bound::Excluded(last.to_vec());
         }

@@ -150,6 +150,7 @@ impl PeerConnection {
     }
 
     fn not_sent(&self, error: PushError) -> CallError {
+        probe!("transport: the send queue of a connection is full", error == PushError::Full);
         CallError::NotSent(match error {
             PushError::Full => NotSentReason::Overloaded,
             PushError::Closed => NotSentReason::Unreachable(self.down_reason()),

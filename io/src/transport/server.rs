@@ -205,6 +205,7 @@ impl<S: PeerService> Acceptor<S> {
             };
             let full = lock(&self.shared.connections).open.len() >= self.config.connections_max;
             let Some(mut permit) = (!full).then(|| self.shared.handshakes.acquire(&from)).flatten() else {
+                probe!("transport: a listener has too many handshakes in flight", !full);
                 rejections.log(&from, "too many are open");
                 continue;
             };
@@ -521,6 +522,7 @@ impl<S: PeerService> Dispatcher<S> {
             !matches!(request, Request::Write(_) | Request::ReadIndex | Request::Bootstrap(_) | Request::Member(_));
         let in_flight = self.connection.in_flight.fetch_add(1, Ordering::SeqCst);
         if !is_raft && in_flight >= self.server.config.requests_max {
+            probe!("transport: a connection has too many requests in flight");
             self.connection.in_flight.fetch_sub(1, Ordering::SeqCst);
             return self.connection.respond(id, &Response::Failed(WriteError::NotApplied(Reason::Overloaded)));
         }

@@ -126,6 +126,7 @@ impl PullStream {
     /// No part arrived within [`TransportConfig::snapshot_silence_ms`], or the connection broke.
     pub(crate) async fn next(&mut self) -> Result<PulledPart, CallError> {
         let received = Runtime::timeout(ms(self.part_ms), self.outbound.recv()).await;
+        probe!("transport: the next part of a snapshot does not arrive in time", received.is_err());
         let (what, payload) = received.map_err(|_| CallError::Unknown(UnknownReason::Timeout))??;
         let part = PulledPart::decode(what, payload).map_err(CallError::malformed)?;
         if !part.is_last() {

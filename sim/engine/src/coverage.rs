@@ -102,6 +102,17 @@ const NET: [(&str, u64); 5] = [
     ("late bytes of old connections", 10_000),
 ];
 
+/// The targets that must occur once in [`SEEDS_MIN_FOR_PROBES`] seeds, each with its count.
+#[doc(hidden)]
+pub fn rare(stats: &Stats) -> Vec<(u64, &'static str)> {
+    let mut rare = Vec::new();
+    for (counts, targets) in [(&stats.reached, &REACHED[..]), (&stats.disk, &DISKS), (&stats.net, &NET)] {
+        let names = targets.iter().filter(|(_, least)| *least == PROBE).map(|(name, _)| *name);
+        rare.extend(names.map(|name| (counts.get(name).copied().unwrap_or(0), name)));
+    }
+    rare
+}
+
 /// The targets that a sweep of this many seeds has missed, one line each; empty if there are too few seeds. `own` has
 /// the subject's own targets, per thousand seeds. They override a general minimum of the same name.
 pub fn missing(seeds: u64, stats: &Stats, own: &[(&str, u64)]) -> Vec<String> {

@@ -32,7 +32,7 @@ use quorate_core::disk::Wake;
 use quorate_core::log::record::{Base, Record};
 use quorate_core::log::writer::{Flush, LogOptions, RecordLocation};
 use quorate_core::process::Promises;
-use quorate_core::{LogId, Vote};
+use quorate_core::{LogId, Vote, probe};
 
 use self::timeline::LogTimeline;
 use self::worker::SegmentPin;
@@ -540,8 +540,10 @@ impl LogStore {
             while let Ok(ticket) = unsealed.wait_until(|ticket| *ticket != 0).await {
                 Runtime::sleep(seal_after).await;
                 if *unsealed.borrow_watched() != ticket {
+                    probe!("log: a write postpones the seal");
                     continue;
                 }
+                probe!("log: an idle log is sealed");
                 let Some(shared) = shared.upgrade() else { return };
                 lock(&shared.state).seal = true;
                 shared.wake();

@@ -85,6 +85,7 @@ impl LogReader {
         let mut bytes = 0;
         for (at, slot) in state.slots.iter().enumerate().skip(from).take_while(|(_, slot)| slot.id.index < end) {
             if bytes > bytes_max {
+                probe!("log: a read ends at its size limit");
                 break;
             }
             match (at.checked_sub(state.evicted()).map(|at| &state.cache[at]), slot.location) {

@@ -15,7 +15,7 @@ use crate::platform::LinkProfile;
 
 quorate_core::tuning! {
     /// The fields of [`NodeConfig`] that a plan sets like knobs. Here a default is the simulator's. The production code
-    /// does not read these as knobs, so it has probes of its own for them.
+    /// does not read these as knobs, so it marks with a probe where each takes effect. Every run is on the other side.
     const SETTINGS: SettingsTuning = "config" {
         /// Fewer than the clients of many runs, so that some must wait.
         writes_in_flight_max: usize = 3, drawn 1..=32;
@@ -39,8 +39,6 @@ quorate_core::tuning! {
         queue_frames_max: usize = 4_096, drawn 72..=128;
         /// The concurrent requests of one connection.
         requests_max: usize = 8_192, drawn 4..=16;
-        /// The streams of one connection.
-        streams_max: usize = 64, drawn 3..=6;
         /// The concurrent inbound handshakes.
         handshakes_max: usize = 64, drawn 2..=4;
         /// Not a field: how many unread bytes block the next write to a socket, so that frames wait in the send queue.
@@ -105,7 +103,8 @@ fn transport() -> TransportConfig {
         chunks_max: SETTINGS.chunks_max.get(),
         queue_frames_max: SETTINGS.queue_frames_max.get(),
         requests_max: SETTINGS.requests_max.get(),
-        streams_max: SETTINGS.streams_max.get(),
+        // Not drawn: no correct peer has more than an append stream and a snapshot in each direction.
+        streams_max: 3,
         handshakes_max: SETTINGS.handshakes_max.get(),
         snapshot_silence_ms: SETTINGS.snapshot_silence_ms.get(),
         ..TransportConfig::default()

@@ -1,8 +1,9 @@
 //! Nodes that stop, leave or lose their quorum while clients wait for them.
 
-use quorate_sim::plan::{FaultSpec, MemberFault, Victim, Workload};
+use quorate_sim::plan::{DiskFault, FaultSpec, MemberFault, Victim, Workload};
+use quorate_sim::platform::FileClass;
 
-use super::{NODES, READY_MS, Situation, every};
+use super::{NODES, READY_MS, Situation, all_nodes, every};
 use crate::workload::features::Feature::{Grpc, Locks, Maintenance, Rest, Watches};
 
 /// A leader is asked to stop when it can neither commit its writes nor close its log.
@@ -27,6 +28,10 @@ pub(super) fn removal_during_writes(it: &mut Situation) {
     let workload = Workload { clients: 10, bursts_ms, burst_ops: 15, read_per_mille: 0, ..Workload::default() };
     it.clients(&[Rest], workload);
     let victim = if it.rng.chance(500) { Victim::Leader } else { Victim::Node(it.any_node()) };
+    // The writes must outlast the time that a removed leader takes to transfer the leadership.
+    for victim in all_nodes() {
+        it.disk_fault(READY_MS - 10, 1_020, DiskFault::SlowSyncs { victim, class: FileClass::Segment, ms: 150 });
+    }
     it.fault(READY_MS + 10, 1_000, FaultSpec::Member(MemberFault::Remove(victim)));
 }
 

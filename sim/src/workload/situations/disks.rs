@@ -135,13 +135,18 @@ pub(super) fn interrupted_rebuild(it: &mut Situation) {
     }
     let kib_per_s = it.rng.between(80, 120);
     it.fault(CORRUPT_MS, 4_500, FaultSpec::SlowLink(node, kib_per_s));
-    for at_ms in every(700, CORRUPT_MS + 700, 5) {
+    let partition_ms = CORRUPT_MS + it.rng.between(1_000, 2_000);
+    // In some runs the transfer times out, and no reset may end it before.
+    let times_out = it.rng.chance(400);
+    if times_out {
+        it.knob("config.snapshot_silence_ms", 1_500, 1_500);
+    }
+    it.fault(partition_ms, if times_out { 1_800 } else { 1_200 }, FaultSpec::Partition(vec![node]));
+    for at_ms in every(700, CORRUPT_MS + 700, 5).into_iter().filter(|at_ms| !times_out || *at_ms < partition_ms) {
         for peer in (1..=NODES).filter(|peer| *peer != node) {
             it.fault(at_ms, 0, FaultSpec::Reset(peer, node));
         }
     }
-    let at_ms = CORRUPT_MS + it.rng.between(1_000, 2_000);
-    it.fault(at_ms, 1_200, FaultSpec::Partition(vec![node]));
 }
 
 fn fill(it: &mut Situation, victim: Victim, at_ms: u64, for_ms: u64) {
