@@ -48,7 +48,7 @@ pub use self::preset::Preset;
 use self::server::Server;
 use self::tasks::{Draw, Memory};
 use self::thresholds::Thresholds;
-use crate::applications::{Program, ProgramSpec, library};
+use crate::applications::{self, Program, ProgramSpec, handle, library};
 
 /// The situations that a sweep of the mixed workload must reach.
 pub fn goals() -> Vec<Goal> {
@@ -56,7 +56,7 @@ pub fn goals() -> Vec<Goal> {
         ("upgrades from a release that ended during the faults", 35),
         ("upgrades from a release that ended after the faults", PROBE),
     ];
-    [&model::rules::goals()[..], &own, migration::GOALS].concat()
+    [&model::rules::goals()[..], &own, migration::GOALS, applications::GOALS].concat()
 }
 
 /// The server as a [`Subject`], for the runs of one plan.
@@ -273,6 +273,8 @@ impl Subject for ServerSubject {
             restore::check(&self.0, world, &calls_of(history), log).await
         } else if self.0.is_library() {
             library::lifecycle::check(self.0.plan.seed, &self.0.features.activities, world).await
+        } else if preset::of(&self.0.plan) == Ok(Preset::Applications) {
+            handle::members::check(&self.0.features.activities, world).await
         } else {
             CheckResult::default()
         };

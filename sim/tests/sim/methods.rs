@@ -40,6 +40,9 @@ const HANDLE: Api = Api {
 /// | `node_id` | `ONE_IDENTITY` |
 /// | `cluster` | `REPLICAS_AGREE` |
 /// | `disk_full`, `machine_version` | `LIVENESS` |
+///
+/// No run has a command that is stuck for twelve request timeouts, after which `health` is not live.
+/// `io/tests/nodes/slow_commands.rs` tests that.
 const LIBRARY: Api = Api {
     preset: Preset::Library,
     folder: "io/src",

@@ -118,6 +118,14 @@ impl Actor {
         global_now() < self.records().plan.heal_ms * 1_000_000
     }
 
+    pub(super) fn applied_index(&self) -> u64 {
+        self.process.node.store().applied().map_or(0, |applied| applied.index)
+    }
+
+    pub(super) fn has_disk_faults(&self) -> bool {
+        self.records().plan.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::Disk(_)))
+    }
+
     /// The promises about time assume that no clock jumps.
     pub(super) fn has_clock_steps(&self) -> bool {
         self.records().plan.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::ClockStep(..)))
@@ -147,7 +155,7 @@ impl Actor {
             text: format!("{}({arguments})", counter.trim_start_matches("calls of ")),
             sent_ns: global_now(),
             completed_ns: u64::MAX,
-            applied_index: self.process.node.store().applied().map_or(0, |applied| applied.index),
+            applied_index: self.applied_index(),
             is_stale: false,
         }
     }

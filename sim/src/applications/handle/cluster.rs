@@ -1,7 +1,7 @@
 //! The activity `cluster`: status, readiness, members and leadership.
 //!
-//! The application adds, promotes and removes only a node that does not exist. Only the simulator's operator knows
-//! which nodes the cluster can spare.
+//! Here the application adds, promotes and removes only a node that does not exist: only the simulator's operator knows
+//! which nodes the cluster can spare. The activity [`members`](super::members) makes changes that succeed.
 
 use openraft_rt::AsyncRuntime;
 use quorate_sim::platform::SimRuntime;
@@ -10,7 +10,7 @@ use quorate_store::{Error, MemberError, NewMember, NodeId, Reason};
 use super::actor::{Actor, require};
 
 const STATUS: &str = "the handle reports its own node, and a leader that was elected";
-const READY: &str = "Store::ready returns when the node is a member with a leader, or stops";
+const READY: &str = "Store::ready returns when the node is a member and has caught up, or stops";
 const STOPPED: &str = "Store::stopped completes only when the node stops";
 const MEMBERS: &str = "the handle changes no membership for a node that does not exist";
 const TRANSFERS: &str = "Store::transfer_leadership returns a node that was elected";
@@ -48,6 +48,13 @@ async fn await_ready(actor: &Actor) {
         Ok(()) => {
             let has_joined = !actor.store.status().nodes.is_empty();
             actor.ensure(READY, has_joined, || format!("{call} returns before the node knows any member"));
+            let applied_index = actor.applied_index();
+            actor.defer(&call, READY, move |call, timeline, _| {
+                let committed_index = call.steps(timeline)[0].index;
+                require(applied_index >= committed_index, || {
+                    format!("it returns at the index {applied_index}, but {committed_index} was committed before")
+                })
+            });
         }
         Err(error) => {
             let is_ending = actor.process.node.is_ending();
@@ -80,12 +87,13 @@ async fn transfer_leadership(actor: &Actor) {
     let wanted = (!voters.is_empty() && actor.chance(700)).then(|| actor.one_of(&voters).id);
     let to = wanted.map(|id| id.to_string());
     let call = actor.begin("calls of Store::transfer_leadership", to.as_deref().unwrap_or("any voter"));
+    let term = actor.store.status().term;
     let Ok(leader) = actor.store.transfer_leadership(to.as_deref()).await else { return };
     actor.count("leadership transfers through the handle");
     // Another voter than the requested one may win the election.
     actor.defer(&call, TRANSFERS, move |_, _, log| {
-        let was_elected = log.cluster.leaders.values().any(|(id, _)| *id == leader.0);
-        require(was_elected, || format!("it returns node {leader}, which has never led"))
+        let was_elected = log.cluster.leaders.range(term..).any(|(_, (id, _))| *id == leader.0);
+        require(was_elected, || format!("it returns node {leader}, which has led in no term from {term} on"))
     });
 }
 

@@ -101,7 +101,14 @@ async fn back_up(actor: &Actor) -> Result<(), Error> {
     let pieces = actor.succeed(&mut call, store.backup()).await?;
     // Writes continue meanwhile, and are not part of the backup.
     drop(actor.put(&actor.key()).await);
-    let Ok(pieces) = pieces.try_collect::<Vec<_>>().await else { return Ok(()) };
+    let pieces = match pieces.try_collect::<Vec<_>>().await {
+        Ok(pieces) => pieces,
+        Err(error) => {
+            let has_cause = actor.has_disk_faults() || actor.process.node.is_ending();
+            actor.ensure(BACKUP, has_cause, || format!("{call} ends with an error on a sound disk: {error}"));
+            return Ok(());
+        }
+    };
     let contents = read_backup(&pieces.concat()).map_err(|error| format!("the backup is invalid: {error}"));
     actor.expect(&call, BACKUP, move |state| {
         let (revision, entries) = contents.as_ref()?;

@@ -21,6 +21,7 @@ mod keys;
 mod leader_tasks;
 mod leases;
 mod locks;
+pub(crate) mod members;
 mod reads;
 mod records;
 mod scans;
@@ -65,6 +66,7 @@ const QUOTA: ActivitySpec = ActivitySpec { name: "quota", per_mille: 120 };
 const CLUSTER: ActivitySpec = ActivitySpec { name: "cluster", per_mille: 400 };
 const LEADER_TASKS: ActivitySpec = ActivitySpec { name: "leader-tasks", per_mille: 500 };
 const TIMERS: ActivitySpec = ActivitySpec { name: "timers", per_mille: 200 };
+const MEMBERS: ActivitySpec = ActivitySpec { name: "members", per_mille: 250 };
 
 pub(crate) const SPEC: ProgramSpec = ProgramSpec {
     activities: &[
@@ -80,6 +82,7 @@ pub(crate) const SPEC: ProgramSpec = ProgramSpec {
         CLUSTER,
         LEADER_TASKS,
         TIMERS,
+        MEMBERS,
     ],
     create: |plan, activities| Arc::new(Application::new(plan, activities)),
 };

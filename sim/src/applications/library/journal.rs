@@ -87,3 +87,8 @@ impl StateMachine for JournalBesideStore {
         Kv.layout()
     }
 }
+
+/// The journal as the state machine of a node.
+pub(super) fn machine() -> Arc<dyn StateMachine> {
+    Arc::new(Typed(Journal))
+}

@@ -22,7 +22,8 @@ use quorate_sim::plan::FaultSpec;
 use quorate_sim::platform::{SimRuntime, global_now};
 
 use super::leaders::{Election, LeaderTasks};
-use super::process::{Process, Shared, eventually};
+use super::process::{Process, Shared};
+use crate::applications::host::eventually;
 
 const STARTS_ON_LEADER: &str = "a leader task starts only on the leader";
 const ENDS_BEFORE_SUCCESSOR: &str = "a leader task ends before the next leader is elected";

@@ -18,8 +18,6 @@ use super::leaders::LeaderTasks;
 use crate::applications::Activities;
 use crate::applications::counters::Counters;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
 /// The state of a run's rules. Unlike a real program, they see all processes at once.
 pub(super) struct Shared {
     pub(super) plan: RunPlan,
@@ -106,14 +104,4 @@ impl Process {
         SimRuntime::sleep(Duration::from_millis(self.between(1, ms_max))).await;
         global_now() < self.shared.plan.heal_ms * 1_000_000
     }
-}
-
-/// Waits until a condition holds, and returns whether it did in time.
-pub(super) async fn eventually(within: Duration, holds: impl Fn() -> bool + Send + Sync) -> bool {
-    let polls = async {
-        while !holds() {
-            SimRuntime::sleep(POLL_INTERVAL).await;
-        }
-    };
-    SimRuntime::timeout(within, polls).await.is_ok()
 }

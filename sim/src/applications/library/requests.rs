@@ -14,8 +14,9 @@ use quorate_core::snapshot::{BackupVerifier, Part, PartReader};
 use quorate_sim::platform::SimRuntime;
 
 use super::history::{Call, Freshness, Read, Write, WriteOutcome};
-use super::process::{Process, Shared, eventually};
+use super::process::{Process, Shared};
 use super::{BACKUPS, DEFRAGMENTATION, READS, WRITES, journal};
+use crate::applications::host::eventually;
 
 const REQUESTS_RETURN: &str = "every request to a Node returns";
 const DATA_IS_INTACT: &str = "a response, a view or a backup has what the state machine wrote";

@@ -8,8 +8,10 @@ use quorate_check::history::Violation;
 use quorate_sim::SplitMix;
 use quorate_sim::platform::{SimPlatform, SimRuntime};
 
-use super::host::{ELECTION_TIMEOUT_MAX, Host, StepResult, address, failed, require};
 use super::{FIRST, SECOND};
+use crate::applications::host::{
+    ELECTION_TIMEOUT_MAX, Host, StepResult, address, failed, is_voter, require, require_id,
+};
 
 const WAITS: &str = "a node that waits to be added has its name and address, but no cluster";
 const FINDS_NEWCOMER: &str = "Node::newcomer_at identifies a waiting node, and changes nothing";
@@ -149,15 +151,6 @@ pub(super) async fn remove(first: &Host, second: &Host, rng: &mut SplitMix) -> R
 
 fn name_or_id(host: &Host, rng: &mut SplitMix) -> String {
     if rng.chance(500) { host.node.name().to_owned() } else { host.node.node_id().to_string() }
-}
-
-fn is_voter(node: &Node<SimPlatform>, id: NodeId) -> bool {
-    node.cluster().nodes.iter().any(|member| member.id == id && member.voter)
-}
-
-fn require_id(result: Result<NodeId, MemberError>, expected: NodeId, method: &str) -> StepResult {
-    let id = result.map_err(failed(method))?;
-    require(id == expected, &format!("returns {id} from {method} instead of {expected}"))
 }
 
 fn require_conflict<T>(result: Result<T, MemberError>, request: &str) -> StepResult {

@@ -5,7 +5,7 @@ use futures_util::future::join3;
 use quorate::{Bytes, WriteError, typed};
 use quorate_check::history::Violation;
 
-use super::host::{Host, StepResult, failed, require};
+use crate::applications::host::{Host, StepResult, failed, require};
 use crate::applications::library::journal::{self, Journal};
 
 const STOPS: &str = "Node::stop drains the writes in flight, and every call returns when the node has stopped";

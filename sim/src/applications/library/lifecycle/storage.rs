@@ -9,8 +9,8 @@ use quorate_check::history::Violation;
 use quorate_sim::platform::Machine;
 
 use super::RESTORED;
-use super::host::{Host, StepResult, config, failed, require};
 use crate::applications::counters::Counters;
+use crate::applications::host::{Host, StepResult, config, failed, require};
 use crate::applications::library::journal::{self, Journal};
 
 const BACKS_UP: &str = "a cluster without faults accepts a write and a backup";
@@ -78,7 +78,7 @@ pub(super) async fn restore(machine: &Machine, backup: Backup, counters: &Arc<Co
             &format!("has {} numbers instead of the one in its backup", numbers.len()),
         )
     };
-    Host::boot(machine, config(), counters).await?.step(RESTORES, check).await
+    Host::boot(machine, config(), journal::machine(), counters).await?.step(RESTORES, check).await
 }
 
 async fn write(host: &Host, number: u64, note: String) -> StepResult {
