@@ -171,7 +171,7 @@ impl Corrupter {
             }
             Ok(recovered) if recovered == self.expected => Ok(()),
             Ok(recovered) => Err(format!(
-                "{what}: no check notices it; the node recovers {recovered:?} instead of {:?}",
+                "{what}: no check notices it; the node recovers [{recovered}] instead of [{}]",
                 self.expected
             )),
         }

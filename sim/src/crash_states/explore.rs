@@ -197,7 +197,7 @@ impl Explorer {
         let same = (&after.identity, &after.log, &after.store, &after.bootstrap)
             == (&expected.identity, &expected.log, &expected.store, &expected.bootstrap);
         if !same || after.boot_epoch <= recovered.boot_epoch {
-            return Err(format!("the node recovers and writes {expected:?}, but restarts with {after:?}"));
+            return Err(format!("the node recovers and writes [{expected}], but restarts with [{after}]"));
         }
         if deeper {
             self.crash_in_recovery(&points, &recovered).await?;
@@ -235,7 +235,7 @@ impl Explorer {
                     || again.boot_epoch < recovered.boot_epoch
                     || (again.identity != recovered.identity && !new_identity)
                 {
-                    return Err(during() + &format!("the node first recovers {recovered:?}, then {again:?}"));
+                    return Err(during() + &format!("the node first recovers [{recovered}], then [{again}]"));
                 }
             }
         }

@@ -29,6 +29,7 @@ mod medium;
 mod model;
 mod node;
 mod script;
+mod text;
 
 use std::collections::VecDeque;
 use std::fmt;

@@ -3,12 +3,14 @@
 
 use std::fmt;
 
+use model::text::or_none;
 use quorate_core::bootstrap::BootstrapRecord;
 use quorate_core::log::format::LogIdentity;
 use quorate_core::log::record::Record;
 use quorate_core::{Entry, LogId, Payload};
 
 use super::node::{LogContent, RecoveredState, StoreContent, changes};
+use super::text::{bootstrap_text, content_text, identity_text};
 
 /// A request of the script, or an acknowledgement to it.
 #[derive(Clone, Debug)]
@@ -35,9 +37,11 @@ impl fmt::Display for ScriptMark {
             Self::Pushed(records) => write!(f, "({} records are pushed)", records.len()),
             Self::Acknowledged(through) => write!(f, "(acknowledged up to record {through})"),
             Self::StoreStarted { state, installed: false } => {
-                write!(f, "(a snapshot at {:?} is started)", state.applied)
+                write!(f, "(a snapshot at {} is started)", or_none(state.applied))
             }
-            Self::StoreStarted { state, .. } => write!(f, "(a snapshot at {:?} is being installed)", state.applied),
+            Self::StoreStarted { state, .. } => {
+                write!(f, "(a snapshot at {} is being installed)", or_none(state.applied))
+            }
             Self::StoreDone => f.write_str("(it is durable)"),
             Self::BootstrapStarted(_) => f.write_str("(a bootstrap record is being written)"),
             Self::BootstrapDone => f.write_str("(the bootstrap record is durable)"),
@@ -199,41 +203,31 @@ impl DurabilityModel {
     pub(crate) fn check(&self, found: &RecoveredState) -> Result<(), String> {
         if let Some((identity, epoch)) = self.exposed {
             if found.identity != identity {
-                return Err(format!("the identity {identity:?} was exposed, and now it is {:?}", found.identity));
+                return Err(format!(
+                    "{} was exposed, and now it is {}",
+                    identity_text(identity),
+                    identity_text(found.identity)
+                ));
             }
             if found.boot_epoch <= epoch {
                 return Err(format!("the boot epoch {epoch} was exposed, and now it is {}", found.boot_epoch));
             }
         }
         if !self.bootstraps.contains(&found.bootstrap) {
-            return Err(format!("the bootstrap record is {:?}", found.bootstrap));
+            return Err(format!(
+                "the node recovered {}, which it never wrote last",
+                bootstrap_text(found.bootstrap.as_ref())
+            ));
         }
         let allowed = self.allowed();
         if allowed.iter().any(|(log, store)| *log == found.log && *store == found.store) {
             return Ok(());
         }
-        let least = allowed.first().map(|(log, store)| (show_log(log), store.as_ref().map(show_store)));
-        let found = (show_log(&found.log), found.store.as_ref().map(show_store));
+        let least = or_none(allowed.first().map(|(log, store)| content_text(log, store.as_ref())));
+        let found = content_text(&found.log, found.store.as_ref());
+        let count = allowed.len();
         Err(format!(
-            "the node recovered {found:?}, which is none of the {} allowed states; the first of them is {least:?}",
-            allowed.len()
+            "the node recovered [{found}], which is none of the {count} allowed states; the first is [{least}]"
         ))
     }
-}
-
-fn show_log(log: &LogContent) -> String {
-    let first = log.entries.first().map(|entry| entry.log_id.to_string());
-    let id = |id: Option<LogId>| id.map(|id| id.to_string());
-    format!(
-        "vote {:?}, committed {:?}, purged {:?}, {} entries from {first:?}, last {:?}",
-        log.vote.map(|vote| vote.to_string()),
-        id(log.committed),
-        id(log.purged),
-        log.entries.len(),
-        id(log.last)
-    )
-}
-
-fn show_store(store: &StoreContent) -> String {
-    format!("state at {:?} with {} pairs", store.applied.map(|id| id.to_string()), store.pairs.len())
 }
