@@ -107,15 +107,18 @@ fn merge(mut attempts: Vec<Attempt>, kept_bytes: usize, coverage: &mut Coverage)
         check_retry(retry, &mut firsts, kept_bytes, coverage)?;
     }
     let is_superseded = |index: usize, attempt: &Attempt| {
-        let is_same =
-            |it: &Attempt| (&it.call.request, &it.call.credential) == (&attempt.call.request, &attempt.call.credential);
         let mut own = firsts.iter().enumerate().filter(|(_, it)| it.has_user_of(attempt));
         attempt.is_unknown()
-            && own.any(|(other, it)| it.is_recorded() || (other < index && it.is_unknown() && is_same(it)))
+            && own.any(|(other, it)| it.is_recorded() || (other < index && it.is_unknown() && it.is_copy_of(attempt)))
     };
     let resolve = |(index, it): (usize, &Attempt)| {
         if is_superseded(index, it) {
             Call { outcome: Outcome::NotApplied, ..it.call.clone() }
+        } else if it.is_unknown() {
+            // It stands for its later copies, whose password may have been set again meanwhile.
+            let copies = firsts.iter().filter(|copy| copy.is_unknown() && copy.is_copy_of(it));
+            let completed_ns = copies.map(|copy| copy.call.completed_ns).fold(it.call.completed_ns, u64::max);
+            Call { completed_ns, ..it.call.clone() }
         } else {
             it.call.clone()
         }
@@ -213,6 +216,12 @@ impl Attempt {
     /// Whether both certainly have the same user.
     fn has_user_of(&self, other: &Self) -> bool {
         self.users.len() == 1 && self.users == other.users
+    }
+
+    fn is_copy_of(&self, other: &Self) -> bool {
+        self.has_user_of(other)
+            && self.call.request == other.call.request
+            && self.call.credential == other.call.credential
     }
 
     fn contradicts(&self, property: &'static str, first: &Self) -> Violation {

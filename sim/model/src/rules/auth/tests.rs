@@ -45,6 +45,22 @@ fn a_request_is_served_exactly_with_its_permissions() {
 }
 
 #[test]
+fn a_retry_of_unknown_outcome_may_take_effect_after_its_password_was_set_again() {
+    let mut run = with_ann();
+    let as_attempt = |call: &mut Call| {
+        call.credential = Credential::Password(Login { user: ROOT, ..ANN });
+        call.idempotency_key = Some("k".into());
+        call.outcome = Outcome::Unknown;
+    };
+    as_attempt(run.call_with(put("a", "1"), Outcome::Unknown));
+    change(&mut run, Change::SetPassword(ROOT.into(), NewPassword::Hashed(ANN.password)));
+    as_attempt(run.call(put("a", "1")));
+    assert_eq!(run.violated(), None);
+    as_attempt(run.call(put("a", "1")));
+    assert_eq!(run.violated(), Some(crate::rules::idempotency::IDEMPOTENT));
+}
+
+#[test]
 fn only_rest_lets_users_change_their_own_password() {
     let set = |password| Request::Auth(AuthRequest::Change(Change::SetPassword(ANN.user.into(), password)));
     for protocol in [Protocol::Rest, Protocol::Grpc, Protocol::Gateway] {
