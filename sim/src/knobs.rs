@@ -17,6 +17,9 @@ const CHANGED_PER_MILLE: [u32; 5] = [0, 100, 300, 500, 800];
 /// The starts of the names of the knobs that make a node reject a valid request without a fault.
 const REJECTING: [&str; 3] = ["rejection.", "apply.idempotency_records_max", "apply.idempotency_bytes_max"];
 
+/// The same for the knobs that slow down the removal of rows. A physical compaction and a defragmentation wait for it.
+const SLOWING: [&str; 2] = ["apply.sweep_keys_max", "apply.compaction_tick_"];
+
 /// The links of a single region.
 const SMALL_SOCKETS_LATENCY_US_MAX: u64 = 5_000;
 
@@ -62,8 +65,8 @@ pub fn draw(seed: u64) -> BTreeMap<String, u64> {
 /// Fits the knobs to the faults and the workload of a plan, which must be final.
 pub fn adapt(plan: &mut RunPlan) {
     if plan.maintenance().is_some() {
-        // Such a run requires that every request succeeds.
-        plan.knobs.retain(|name, _| !REJECTING.iter().any(|start| name.starts_with(start)));
+        // Such a run requires that every request succeeds before its client gives up.
+        plan.knobs.retain(|name, _| !REJECTING.iter().chain(&SLOWING).any(|start| name.starts_with(start)));
     }
     if plan.setup.latency_us > SMALL_SOCKETS_LATENCY_US_MAX {
         // Each write would wait for the previous one to arrive, which multiplies the round trips.
