@@ -1,7 +1,7 @@
 //! The activity `members`: after the run, a second cluster grows and shrinks through the handle.
 //!
-//! In the run itself only the simulator may add or remove a node, because its fault model counts them. Here no fault is
-//! injected, so every call has exactly one correct result.
+//! In the run itself only the simulator may add or remove a node, because its fault model counts them. Here only the
+//! script stops nodes, so every call has exactly one correct result.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ const READY: &str = "Store::ready returns when the node has caught up";
 const ADDS: &str = "Store::add_member adds a learner, which becomes a voter unless it is to stay one";
 const PROMOTES: &str = "Store::promote_member makes a learner a voter";
 const KEEPS_QUORUM: &str = "Store::remove_member leaves a reachable quorum";
-const TRANSFERS: &str = "without a target, the leadership goes to the voter with the longest log";
+const TRANSFERS: &str = "without a target, the leadership goes to a reachable voter";
 const REMOVES: &str = "Store::remove_member removes a member, which stops itself";
 const HANDS_OVER: &str = "a removed leader transfers the leadership, so that no election timeout passes";
 const WITHOUT_QUORUM: &str = "without a quorum the handle serves only stale reads";
@@ -35,6 +35,8 @@ const FIRST: &str = "first";
 const SECOND: &str = "second";
 const THIRD: &str = "third";
 const KEY: &str = "key";
+/// Written while the third node is down.
+const MISSED_KEY: &str = "missed";
 
 /// A node with its handle.
 #[derive(Clone)]
@@ -60,7 +62,7 @@ async fn play(machines: &[Machine; 3], counters: &Arc<Counters>) -> Result<(), V
     let first = boot(&machines[0], FIRST, InitialState::New).await?;
     let second = boot(&machines[1], SECOND, InitialState::Existing).await?;
     let third = boot(&machines[2], THIRD, InitialState::Existing).await?;
-    first.step(READY, write_key).await?;
+    first.step(READY, |it| write_key(it, KEY)).await?;
     add_and_promote(&first, &second).await?;
     add(&first, &third, false).await?;
     let third_id = third.host.node.node_id();
@@ -71,12 +73,12 @@ async fn play(machines: &[Machine; 3], counters: &Arc<Counters>) -> Result<(), V
     first.step(KEEPS_QUORUM, refuse_removal).await?;
     let second_id = second.host.node.node_id();
     let transfer = |it: Member| async move {
-        write_key(it.clone()).await?;
+        write_key(it.clone(), MISSED_KEY).await?;
         require_id(it.store.transfer_leadership(None).await, second_id, "transfer_leadership")
     };
     first.step(TRANSFERS, transfer).await?;
     let third = Member::attach(third.host.reboot().await?).await?;
-    third.step(READY, await_key).await?;
+    third.step(READY, |it| await_key(it, MISSED_KEY)).await?;
     remove_leader(&first, &second).await?;
 
     third.host.machine.kill();
@@ -103,18 +105,18 @@ impl Member {
     }
 }
 
-async fn write_key(it: Member) -> StepResult {
+async fn write_key(it: Member, key: &'static str) -> StepResult {
     it.store.ready().await.map_err(failed("ready"))?;
-    it.store.put(KEY, "value").await.map(drop).map_err(failed("put"))
+    it.store.put(key, "value").await.map(drop).map_err(failed("put"))
 }
 
-async fn await_key(it: Member) -> StepResult {
+async fn await_key(it: Member, key: &'static str) -> StepResult {
     it.store.ready().await.map_err(failed("ready"))?;
-    has_key(&it.store).await
+    has_key(&it.store, key).await
 }
 
-async fn has_key(store: &Store) -> StepResult {
-    let entry = store.stale().get(KEY).await.map_err(failed("a stale get"))?;
+async fn has_key(store: &Store, key: &str) -> StepResult {
+    let entry = store.stale().get(key).await.map_err(failed("a stale get"))?;
     require(entry.is_some(), "lacks a key that was written before it was ready")
 }
 
@@ -127,7 +129,7 @@ async fn add(first: &Member, new: &Member, learner: bool) -> Result<(), Violatio
         require_id(it.store.add_member(member).await, id, "add_member")
     };
     first.step(ADDS, add).await?;
-    new.step(READY, await_key).await
+    new.step(READY, |it| await_key(it, KEY)).await
 }
 
 async fn add_and_promote(first: &Member, second: &Member) -> Result<(), Violation> {
@@ -176,5 +178,5 @@ async fn remove_leader(first: &Member, leader: &Member) -> Result<(), Violation>
 
 async fn read_without_quorum(it: Member) -> StepResult {
     require(it.store.get(KEY).await.is_err(), "serves a linearizable read")?;
-    has_key(&it.store).await
+    has_key(&it.store, KEY).await
 }
