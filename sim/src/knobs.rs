@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::sync::LazyLock;
 
 use quorate_core::tuning::{KnobSpec, SNAPSHOT};
 use quorate_sim::SplitMix;
@@ -33,9 +32,8 @@ const CHUNKS_MAX: u64 = 1_000;
 const TRANSFER_US_MAX: u64 = 1_000_000;
 
 /// The knobs of the production crates, and the settings of a node that a plan sets in the same way.
-pub fn all() -> &'static [KnobSpec] {
-    static ALL: LazyLock<Vec<KnobSpec>> = LazyLock::new(|| [of_production(), quorate_sim::knobs()].concat());
-    &ALL
+pub fn all() -> Vec<KnobSpec> {
+    [of_production(), quorate_sim::knobs()].concat()
 }
 
 /// The knobs of the production crates.
@@ -107,7 +105,7 @@ fn draw_value(range: &RangeInclusive<u64>, rng: &mut SplitMix) -> u64 {
 /// If there is no such knob.
 pub fn value(plan: &RunPlan, name: &str) -> u64 {
     plan.knobs.get(name).copied().unwrap_or_else(|| {
-        let knob = all().iter().find(|knob| knob.name == name);
+        let knob = all().into_iter().find(|knob| knob.name == name);
         knob.unwrap_or_else(|| panic!("there is no knob {name}")).default
     })
 }
