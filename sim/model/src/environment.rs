@@ -22,6 +22,8 @@ pub struct Environment {
     /// Whether a run can fill a node's table of failed logins, or its cache of tokens, so that it evicts entries.
     pub evicts_failures: bool,
     pub evicts_tokens: bool,
+    /// Whether a small write may count as heavy, and wait for others for less time than a commit takes.
+    pub rejects_small_writes: bool,
     pub raft: crate::raft::Raft,
     pub thresholds: Thresholds,
 }

@@ -65,6 +65,9 @@ pub(super) fn environment(setup: &Setup, nodes: impl Iterator<Item = u64>) -> En
     environment.thresholds = thresholds(&setup.plan);
     environment.evicts_failures = setup.plan.knobs.contains_key("login.throttle_entries_max");
     environment.evicts_tokens = setup.plan.knobs.contains_key("login.sessions_max");
+    environment.rejects_small_writes = ["rejection.light_response_bytes", "rejection.heavy_timeout"]
+        .into_iter()
+        .all(|name| setup.plan.knobs.contains_key(name));
     for node in nodes {
         environment.nodes.entry(node).or_insert_with(|| {
             let (limits, options) = of_node(setup, node);
