@@ -165,7 +165,7 @@ fn check_progress(attempt: Attempt<'_>, coverage: &mut Coverage) -> Result<(), V
     if call.completed_ns == u64::MAX {
         return Ok(());
     }
-    if call.outcome == Outcome::NotApplied && run.environment.rejects_small_writes {
+    if call.outcome == Outcome::NotApplied && run.environment.rejects_heavy_writes {
         return Ok(());
     }
     let ago = |ns| &run.timeline.steps[run.timeline.before(call.completed_ns.saturating_sub(ns))];

@@ -220,9 +220,9 @@ fn only_slow_links_excuse_a_call_without_an_entry() {
 
 #[test]
 fn only_drawn_limits_on_heavy_writes_excuse_a_rejection_after_the_faults() {
-    for (rejects_small_writes, violated) in [(false, Some(GETS_FREE_LOCK)), (true, None)] {
+    for (rejects_heavy_writes, violated) in [(false, Some(GETS_FREE_LOCK)), (true, None)] {
         let mut run = TestRun::new();
-        run.environment.rejects_small_writes = rejects_small_writes;
+        run.environment.rejects_heavy_writes = rejects_heavy_writes;
         run.call_with(acquire(0, AcquireMethod::Lock), Outcome::NotApplied).is_after_faults = true;
         assert_eq!(run.violated(), violated);
     }
