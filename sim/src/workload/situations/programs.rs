@@ -16,7 +16,10 @@ pub(crate) fn add_slow_partition(plan: &mut RunPlan) {
     let mut rng = SplitMix::labelled(plan.seed, "slow partition");
     // These runs have deadlines that allow for no further fault.
     let has_mistake = plan.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::Mistake(_)));
-    if !rng.chance(PER_MILLE) || plan.nodes == 1 || plan.maintenance().is_some() || has_mistake {
+    // A wiped first node that no member can reach bootstraps a new cluster: a documented limit.
+    let wipes_first_node = plan.setup.others_join;
+    let allows_faults = plan.nodes > 1 && plan.maintenance().is_none() && !has_mistake && !wipes_first_node;
+    if !rng.chance(PER_MILLE) || !allows_faults {
         return;
     }
     let at_ms = rng.between(1_500, plan.heal_ms.saturating_sub(SLOW_MS + PARTITION_MS));
