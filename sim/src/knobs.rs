@@ -27,6 +27,8 @@ const CHUNK_BYTES: &str = "snapshot.chunk_bytes";
 const CHUNK_BYTES_MIN: u64 = 16;
 /// The bytes of a write in the state, besides its padding.
 const ROW_BYTES: u64 = 100;
+/// The bytes that the activity `scans` of the preset `applications` adds to the state.
+const SCANS_BYTES: u64 = 200_000;
 /// The limits on the chunks of a snapshot, and on their latencies together.
 const CHUNKS_MAX: u64 = 1_000;
 const TRANSFER_US_MAX: u64 = 1_000_000;
@@ -81,7 +83,10 @@ pub fn adapt(plan: &mut RunPlan) {
 fn chunk_bytes_min(plan: &RunPlan) -> u64 {
     let workload = &plan.workload;
     // With a history, the state retains every write.
-    let state_bytes = workload.operations() * (workload.padding_bytes as u64 + ROW_BYTES);
+    let mut state_bytes = workload.operations() * (workload.padding_bytes as u64 + ROW_BYTES);
+    if workload.api.split_whitespace().any(|word| word == "scans") {
+        state_bytes += SCANS_BYTES;
+    }
     let chunks_max = (TRANSFER_US_MAX / plan.setup.latency_us.max(1)).clamp(1, CHUNKS_MAX);
     let default = SNAPSHOT.chunk_bytes.default as u64;
     state_bytes.div_ceil(chunks_max).clamp(CHUNK_BYTES_MIN, default)
