@@ -185,6 +185,11 @@ impl SimCluster {
     /// contact: before that, its requests may go to dead addresses. Without a contact, this is the earliest that the
     /// deadline can be.
     pub(crate) fn rejection_due_ns(&self, rejection: &DueRejection) -> u64 {
+        let is_restored = matches!(rejection.kind, RejectionReason::Restored { .. });
+        if is_restored && !has_cluster(self.members[rejection.index].machine.drive()) {
+            // The snapshot is from before the admission. The node serves nothing, and may first ask dead addresses.
+            return rejection.due_ns + FOUND_WITHIN_MS * 1_000_000;
+        }
         let RejectionReason::Copied { foreign, was_admitted, .. } = rejection.kind else {
             return rejection.due_ns;
         };
