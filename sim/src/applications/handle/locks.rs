@@ -60,8 +60,10 @@ pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
     held.leave(actor).await
 }
 
+/// A TTL must cover two renewals, which take two round trips each on a follower. Otherwise a waiter never gets a lock.
 pub(super) fn draw_ttl(actor: &Actor) -> Duration {
-    Duration::from_secs(1 + actor.below(2))
+    let latency = Duration::from_micros(actor.records().plan.setup.latency_us);
+    Duration::from_secs(1 + (12 * latency).as_secs() + actor.below(2))
 }
 
 /// The holder: the entry that was created first.
