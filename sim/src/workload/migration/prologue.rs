@@ -28,7 +28,9 @@ pub(crate) fn disks(plan: &RunPlan) -> Result<Vec<Snapshot>, Violation> {
     let spec = MigrationSpec::of(plan);
     let segment_kib = plan.setup.segment_kib;
     let knobs = plan.knobs.clone();
-    run(spec.seed, move || async move {
+    // With the seed of the run itself, a node could draw an id there that another one has drawn here.
+    let seed = SplitMix::labelled(spec.seed, "random numbers of the prologue").next();
+    run(seed, move || async move {
         // The rows of a state depend on the knobs of `apply`.
         let _thread = TunedThread::new(&knobs);
         let world = World::new(WorldConfig { seed: spec.seed, ..WorldConfig::default() });
