@@ -7,7 +7,7 @@
 //! A [`probe!`](crate::probe!) names a rare branch. Each knob has two probes of its own, `within` and `beyond`, which
 //! its comparisons record. A long sweep fails if a probe is never hit.
 //!
-//! Only the package `sim` enables the feature `simulation`. Without it a knob is a constant, and a probe is no code at all.
+//! Only the package `sim` enables the feature `simulation`. Without it a knob is a constant, and a probe is no code.
 
 mod knob;
 mod macros;

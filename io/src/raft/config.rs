@@ -57,7 +57,7 @@ pub fn raft_config(id: NodeId, timing: &Timing, compaction: &CompactionConfig, q
         enable_pre_vote: Some(true),
         // Otherwise a leader that can send but not receive keeps its followers forever (CheckQuorum).
         quorum_loss_probe_interval: Some(2 * lease),
-        // By default, the successor's tasks could begin before those of a removed leader have ended.
+        // With openraft's delay, the successor's tasks could begin before those of a removed leader have ended.
         removed_leader_step_down: StepDownPolicy::After(step_down_ms(timing)),
         // A follower that lost its log must rejoin with a new identity.
         allow_log_reversion: Some(false),

@@ -81,7 +81,7 @@ quorate_core::tuning! {
         /// The timeout for the requests to a new member: its ping, and the notification of its admission.
         rpc_timeout: Duration = secs(2), drawn ms(1_200)..=ms(1_800);
         /// How long a removed node keeps running, and its peers stay connected, so that requests in flight can
-        /// complete.
+        /// complete. A leader gets at least the time to transfer the leadership.
         removal_grace: Duration = secs(1), drawn ms(10)..=ms(500);
     }
 

@@ -42,7 +42,7 @@ const HANDLE: Api = Api {
 /// | `disk_full`, `machine_version` | `LIVENESS` |
 ///
 /// No run has a command that is stuck for twelve request timeouts, after which `health` is not live.
-/// `io/tests/nodes/slow_commands.rs` tests that.
+/// `io/tests/nodes/slow_commands.rs` tests that. No rule checks that a transfer without a target picks the longest log.
 const LIBRARY: Api = Api {
     preset: Preset::Library,
     folder: "io/src",

@@ -367,7 +367,7 @@ impl MemberChanges {
         listed_as.is_empty() || self.ctx.config.initial_cluster.members.get(&member.name) == Some(listed_as)
     }
 
-    /// How long a removed member keeps running, and stays connected. A leader needs the time to transfer the leadership.
+    /// How long a removed member keeps running, and stays connected. A leader needs the time to hand over.
     fn removal_grace(&self, is_leader: bool) -> Duration {
         let grace = MEMBER_CHANGES.removal_grace.get();
         if !is_leader {

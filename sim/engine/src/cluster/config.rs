@@ -15,7 +15,8 @@ use crate::platform::LinkProfile;
 
 quorate_core::tuning! {
     /// The fields of [`NodeConfig`] that a plan sets like knobs. Here a default is the simulator's. The production code
-    /// does not read these as knobs, so it marks with a probe where each takes effect. Every run is on the other side.
+    /// does not read these as knobs, so it marks with a probe where each takes effect. Every run also stays within each
+    /// limit, so that side needs no probe.
     const SETTINGS: SettingsTuning = "config" {
         /// Fewer than the clients of many runs, so that some must wait.
         writes_in_flight_max: usize = 3, drawn 1..=32;

@@ -1,9 +1,9 @@
 //! The preset `applications`: a program that uses `Store`, `Lease`, `Lock` and `Watch`, with a rule for each promise
 //! in their documentation.
 //!
-//! Every process has one [`Actor`] for each enabled activity. An actor performs rounds during the bursts of the plan.
-//! After the recovery, the actors of one node perform a final round. A rule stands next to its call, and takes one of
-//! three forms:
+//! Every process has one [`Actor`] for each enabled activity, except [`members`]. An actor performs rounds during the
+//! bursts of the plan. After the recovery, the actors of one node perform a final round. A rule stands next to its
+//! call, and takes one of three forms:
 //!
 //! - [`Actor::ensure`] checks what the process can see at once.
 //! - [`Actor::expect`] and [`Actor::defer`] judge a result after the run, against the model's replay of the log.
