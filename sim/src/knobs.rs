@@ -22,6 +22,12 @@ const SLOWING: [&str; 2] = ["apply.sweep_keys_max", "apply.compaction_tick_"];
 /// The links of a single region.
 const SMALL_SOCKETS_LATENCY_US_MAX: u64 = 5_000;
 
+const HEAVY_TIMEOUT: &str = "rejection.heavy_timeout";
+/// The most heavy writes that a node receives at once after the faults: those of two locks with two clients each.
+const FINAL_HEAVY_WRITES: u64 = 8;
+/// The longest stalls of the two syncs of a commit.
+const STALLS_MS: u64 = 400;
+
 const CHUNK_BYTES: &str = "snapshot.chunk_bytes";
 /// The start of its drawn range.
 const CHUNK_BYTES_MIN: u64 = 16;
@@ -72,11 +78,25 @@ pub fn adapt(plan: &mut RunPlan) {
         // Each write would wait for the previous one to arrive, which multiplies the round trips.
         plan.knobs.remove("config.socket_bytes");
     }
+    if let Some(drawn) = plan.knobs.get(HEAVY_TIMEOUT).copied() {
+        plan.knobs.insert(HEAVY_TIMEOUT.to_owned(), heavy_timeout_ms_min(plan).max(drawn));
+    }
     // Only on a slow link does a transfer take long enough to be interrupted within a value.
     let has_slow_link = plan.slowest_link_ms() > 0 && !plan.knobs.is_empty();
     if let Some(drawn) = plan.knobs.get(CHUNK_BYTES).copied().or(has_slow_link.then_some(0)) {
         plan.knobs.insert(CHUNK_BYTES.to_owned(), chunk_bytes_min(plan).max(drawn));
     }
+}
+
+/// The shortest wait for other heavy writes that rejects no request after the faults. With a small work budget, even
+/// the write of a lock is heavy.
+fn heavy_timeout_ms_min(plan: &RunPlan) -> u64 {
+    let setup = &plan.setup;
+    // A follower's write takes two round trips, and may arrive during another sync.
+    let commit_us = 4 * setup.latency_us + 2 * setup.sync_us_max;
+    let stalls_ms = if setup.sync_stall_per_mille > 0 { STALLS_MS } else { 0 };
+    let timeout_ms = FINAL_HEAVY_WRITES * commit_us / 1_000 + stalls_ms + plan.slowest_disk_ms();
+    timeout_ms.min(default_value(HEAVY_TIMEOUT))
 }
 
 /// The smallest chunks with which a snapshot of the plan's state takes neither much CPU time nor many round trips.
@@ -109,10 +129,12 @@ fn draw_value(range: &RangeInclusive<u64>, rng: &mut SplitMix) -> u64 {
 /// # Panics
 /// If there is no such knob.
 pub fn value(plan: &RunPlan, name: &str) -> u64 {
-    plan.knobs.get(name).copied().unwrap_or_else(|| {
-        let knob = all().into_iter().find(|knob| knob.name == name);
-        knob.unwrap_or_else(|| panic!("there is no knob {name}")).default
-    })
+    plan.knobs.get(name).copied().unwrap_or_else(|| default_value(name))
+}
+
+fn default_value(name: &str) -> u64 {
+    let knob = all().into_iter().find(|knob| knob.name == name);
+    knob.unwrap_or_else(|| panic!("there is no knob {name}")).default
 }
 
 /// Checks the knobs of a plan. A value may be anywhere between the drawn range and the default.
@@ -168,6 +190,17 @@ mod tests {
         let mut rng = SplitMix::new(0);
         let values: BTreeSet<_> = (0..1_000).map(|_| draw_value(&(3..=12), &mut rng)).collect();
         assert_eq!(values, (3..=12).collect());
+    }
+
+    #[test]
+    fn heavy_writes_wait_for_several_commits_but_no_longer_than_in_production() {
+        for (sync_us_max, drawn_ms, adapted_ms) in [(2_000, 500, 500), (50_000, 20, 803), (1_000_000, 20, 5_000)] {
+            let mut plan = RunPlan::new(0, 3, 1_000);
+            plan.setup.sync_us_max = sync_us_max;
+            plan.knobs.insert(HEAVY_TIMEOUT.to_owned(), drawn_ms);
+            adapt(&mut plan);
+            assert_eq!(value(&plan, HEAVY_TIMEOUT), adapted_ms);
+        }
     }
 
     #[test]

@@ -22,8 +22,6 @@ pub struct Environment {
     /// Whether a run can fill a node's table of failed logins, or its cache of tokens, so that it evicts entries.
     pub evicts_failures: bool,
     pub evicts_tokens: bool,
-    /// Whether a heavy write, such as that of a lock, may wait for others for less time than their commits take.
-    pub rejects_heavy_writes: bool,
     pub raft: crate::raft::Raft,
     pub thresholds: Thresholds,
 }

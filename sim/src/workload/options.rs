@@ -52,9 +52,6 @@ pub(super) fn of_node(setup: &Setup, node: u64) -> (Limits, StoreOptions) {
     (limits, options)
 }
 
-/// Longer than the final requests of a run wait for each other's commits on the slowest disk and link.
-const HEAVY_WAIT_MS: u64 = 1_000;
-
 /// The same options in the model's terms.
 pub(super) fn environment(setup: &Setup, nodes: impl Iterator<Item = u64>) -> Environment {
     let StoreOptions { initial, revision_retention, .. } = of_node(setup, 0).1;
@@ -68,7 +65,6 @@ pub(super) fn environment(setup: &Setup, nodes: impl Iterator<Item = u64>) -> En
     environment.thresholds = thresholds(&setup.plan);
     environment.evicts_failures = setup.plan.knobs.contains_key("login.throttle_entries_max");
     environment.evicts_tokens = setup.plan.knobs.contains_key("login.sessions_max");
-    environment.rejects_heavy_writes = crate::knobs::value(&setup.plan, "rejection.heavy_timeout") < HEAVY_WAIT_MS;
     for node in nodes {
         environment.nodes.entry(node).or_insert_with(|| {
             let (limits, options) = of_node(setup, node);

@@ -165,9 +165,6 @@ fn check_progress(attempt: Attempt<'_>, coverage: &mut Coverage) -> Result<(), V
     if call.completed_ns == u64::MAX {
         return Ok(());
     }
-    if call.outcome == Outcome::NotApplied && run.environment.rejects_heavy_writes {
-        return Ok(());
-    }
     let ago = |ns| &run.timeline.steps[run.timeline.before(call.completed_ns.saturating_sub(ns))];
     let queue = |ns| ago(ns).state.queue(&request.name, request.is_rest());
     let is_own = |kv: &KeyValue| attempt.may_have_written(&ago(0).state, kv);

@@ -219,16 +219,6 @@ fn only_slow_links_excuse_a_call_without_an_entry() {
 }
 
 #[test]
-fn only_drawn_limits_on_heavy_writes_excuse_a_rejection_after_the_faults() {
-    for (rejects_heavy_writes, violated) in [(false, Some(GETS_FREE_LOCK)), (true, None)] {
-        let mut run = TestRun::new();
-        run.environment.rejects_heavy_writes = rejects_heavy_writes;
-        run.call_with(acquire(0, AcquireMethod::Lock), Outcome::NotApplied).is_after_faults = true;
-        assert_eq!(run.violated(), violated);
-    }
-}
-
-#[test]
 fn an_observer_sees_each_leader() {
     // The leaders are the lease 1 until revision 3, the lease 2 at 4, and its new value at 5.
     for (revisions, violated) in [([3, 4, 5], None), ([3, 5, 5], Some(OBSERVES_ALL)), ([3, 4, 4], Some(OBSERVES_ALL))] {
