@@ -7,7 +7,7 @@ use quorate_core::disk::Wake;
 use super::SimCluster;
 use crate::fault_model::{DiskOrigin, has_cluster};
 use crate::monitor::{LogReach, ProcessId};
-use crate::plan::{DISPLACED_WITHIN_MS, FOUND_WITHIN_MS};
+use crate::plan::{BLANK_DISK_DELAY_MS, DISPLACED_WITHIN_MS, FOUND_WITHIN_MS};
 use crate::platform::{Drive, FileClass, Snapshot, global_now};
 use crate::process::LiveNode;
 use crate::property::COPIES_ARE_REJECTED;
@@ -187,8 +187,7 @@ impl SimCluster {
     pub(crate) fn rejection_due_ns(&self, rejection: &DueRejection) -> u64 {
         let is_restored = matches!(rejection.kind, RejectionReason::Restored { .. });
         if is_restored && !has_cluster(self.members[rejection.index].machine.drive()) {
-            // The snapshot is from before the admission. The node serves nothing, and may first ask dead addresses.
-            return rejection.due_ns + FOUND_WITHIN_MS * 1_000_000;
+            return rejection.due_ns + BLANK_DISK_DELAY_MS * 1_000_000;
         }
         let RejectionReason::Copied { foreign, was_admitted, .. } = rejection.kind else {
             return rejection.due_ns;

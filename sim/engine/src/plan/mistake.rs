@@ -18,6 +18,9 @@ pub const FOUND_WITHIN_MS: u64 = 3_000;
 /// How long a node may run after its copy has taken over its address in the membership. Only then can the peers probe
 /// the copy. The node needs up to three rounds of pings: one in flight, one that starts a probe, one for the result.
 pub(crate) const DISPLACED_WITHIN_MS: u64 = 6_000;
+/// The additional time for a node that is restored to a disk from before its admission. It serves nothing, and may ask
+/// dead addresses before it reaches a peer.
+pub(crate) const BLANK_DISK_DELAY_MS: u64 = 3_000;
 
 /// An operator mistake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -221,9 +224,13 @@ fn copy(rng: &mut SplitMix, drawn: &mut DrawnMistakes, node: u32, last: u64) {
 }
 
 /// The snapshot is taken under client load, while another node leads. In some runs the node itself leads later, so that
-/// all others have seen its term.
+/// all others have seen its term. If the node was not admitted yet, its rejection is due later. A run that is long
+/// enough stays quiet until then.
 fn restore(rng: &mut SplitMix, drawn: &mut DrawnMistakes, (node, other): (u32, u32), last: u64) {
-    let taken = rng.between(SETTLED_MS + FAULT_FREE_MS, last - 500);
+    let first = SETTLED_MS + FAULT_FREE_MS;
+    let extension = if first + 500 + BLANK_DISK_DELAY_MS <= last { BLANK_DISK_DELAY_MS } else { 0 };
+    let last = last - extension;
+    let taken = rng.between(first, last - 500);
     let back = rng.between(taken + 500, last.min(taken + 5_000));
     let transfer_ms = taken - rng.between(100, FAULT_FREE_MS);
     drawn.add(transfer_ms..transfer_ms, FaultSpec::Member(MemberFault::Transfer(other)));
@@ -234,7 +241,7 @@ fn restore(rng: &mut SplitMix, drawn: &mut DrawnMistakes, (node, other): (u32, u
     }
     // Otherwise the nodes that remember the newer state may have crashed meanwhile.
     let quiet_from = if rng.chance(700) { taken } else { back };
-    drawn.quiet = quiet_from - FAULT_FREE_MS..back + FOUND_WITHIN_MS + 1;
+    drawn.quiet = quiet_from - FAULT_FREE_MS..back + FOUND_WITHIN_MS + extension + 1;
     drawn.bursts_ms = vec![rng.between(taken + 50, back - 200), back + rng.between(50, 2_500)];
 }
 
@@ -293,6 +300,7 @@ mod tests {
                 assert!(!(seed % 10 == 0 && mistake.needs_disks()), "{mistake:?}");
                 let ends = fault.at_ms + fault.for_ms;
                 let found = match mistake {
+                    Mistake::Restore { .. } if heal_ms >= 8_000 => ends + FOUND_WITHIN_MS + BLANK_DISK_DELAY_MS,
                     Mistake::Restore { .. } | Mistake::Clone { .. } => ends + FOUND_WITHIN_MS,
                     Mistake::Copy { running: false, .. } if heal_ms >= 10_500 => ends + DISPLACED_WITHIN_MS,
                     _ => ends,

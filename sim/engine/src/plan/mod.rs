@@ -39,7 +39,7 @@ pub use core::{Core, PermanentFault};
 pub use disk::{DiskFault, Place, Rot};
 pub use maintenance::Maintenance;
 pub use member::MemberFault;
-pub(crate) use mistake::DISPLACED_WITHIN_MS;
+pub(crate) use mistake::{BLANK_DISK_DELAY_MS, DISPLACED_WITHIN_MS};
 pub use mistake::{FOUND_WITHIN_MS, Mistake};
 pub use text::PlanError;
 
