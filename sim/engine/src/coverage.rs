@@ -102,11 +102,19 @@ const NET: [(&str, u64); 5] = [
     ("late bytes of old connections", 10_000),
 ];
 
+type Counts = BTreeMap<&'static str, u64>;
+type Targets = &'static [(&'static str, u64)];
+
+/// Each group of counts, with its targets.
+fn counts_and_targets(stats: &Stats) -> [(&Counts, Targets); 3] {
+    [(&stats.reached, &REACHED), (&stats.disk, &DISKS), (&stats.net, &NET)]
+}
+
 /// The targets that must occur once in [`SEEDS_MIN_FOR_PROBES`] seeds, each with its count.
 #[doc(hidden)]
 pub fn rare(stats: &Stats) -> Vec<(u64, &'static str)> {
     let mut rare = Vec::new();
-    for (counts, targets) in [(&stats.reached, &REACHED[..]), (&stats.disk, &DISKS), (&stats.net, &NET)] {
+    for (counts, targets) in counts_and_targets(stats) {
         let names = targets.iter().filter(|(_, least)| *least == PROBE).map(|(name, _)| *name);
         rare.extend(names.map(|name| (counts.get(name).copied().unwrap_or(0), name)));
     }
@@ -120,7 +128,7 @@ pub fn missing(seeds: u64, stats: &Stats, own: &[(&str, u64)]) -> Vec<String> {
     if seeds < SEEDS_MIN {
         return missing;
     }
-    let mut require = |counts: &BTreeMap<&'static str, u64>, what: &str, least: u64| {
+    let mut require = |counts: &Counts, what: &str, least: u64| {
         let count = counts.get(what).copied().unwrap_or(0);
         if count < least {
             missing.push(format!("{what}: {count} times, expected at least {least}"));
@@ -130,7 +138,7 @@ pub fn missing(seeds: u64, stats: &Stats, own: &[(&str, u64)]) -> Vec<String> {
     #[allow(deprecated)]
     let own = own.iter().map(|(what, least)| (crate::compat::counters::current_name(what), *least));
     let mut own = BTreeMap::from_iter(own);
-    for (counts, general) in [(&stats.reached, &REACHED[..]), (&stats.disk, &DISKS), (&stats.net, &NET)] {
+    for (counts, general) in counts_and_targets(stats) {
         for (what, least) in general {
             let general = if *least == PROBE { u64::from(seeds >= SEEDS_MIN_FOR_PROBES) } else { due(*least) };
             require(counts, what, own.remove(what).map_or(general, due));

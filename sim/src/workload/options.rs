@@ -60,7 +60,7 @@ pub(super) fn environment(setup: &Setup, nodes: impl Iterator<Item = u64>) -> En
         (limits, settings::Retention { keep_seconds: retention.seconds, keep_bytes: retention.bytes })
     });
     let revision_retention = revision_retention.map(u64::cast_signed);
-    let has_clock_steps = setup.plan.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::ClockStep(..)));
+    let has_clock_steps = setup.plan.has_clock_steps();
     let mut environment = Environment { initial, revision_retention, has_clock_steps, ..Environment::default() };
     environment.thresholds = thresholds(&setup.plan);
     environment.evicts_failures = setup.plan.knobs.contains_key("login.throttle_entries_max");

@@ -471,6 +471,16 @@ impl RunPlan {
         !self.setup.clocks.is_empty() || self.faults.iter().any(is_clocks)
     }
 
+    /// Whether any clock jumps.
+    pub fn has_clock_steps(&self) -> bool {
+        self.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::ClockStep(..)))
+    }
+
+    /// Whether any fault is a [`DiskFault`].
+    pub fn has_disk_faults(&self) -> bool {
+        self.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::Disk(_)))
+    }
+
     /// A one-line summary of the plan's size.
     pub fn size(&self) -> String {
         let Workload { clients, bursts_ms, burst_ops, .. } = &self.workload;

@@ -122,13 +122,9 @@ impl Actor {
         self.process.node.store().applied().map_or(0, |applied| applied.index)
     }
 
-    pub(super) fn has_disk_faults(&self) -> bool {
-        self.records().plan.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::Disk(_)))
-    }
-
     /// The promises about time assume that no clock jumps.
     pub(super) fn has_clock_steps(&self) -> bool {
-        self.records().plan.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::ClockStep(..)))
+        self.records().plan.has_clock_steps()
     }
 
     /// The real time in which the slowest clock of the run advances by `duration`.

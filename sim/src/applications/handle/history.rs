@@ -104,7 +104,7 @@ async fn back_up(actor: &Actor) -> Result<(), Error> {
     let pieces = match pieces.try_collect::<Vec<_>>().await {
         Ok(pieces) => pieces,
         Err(error) => {
-            let has_cause = actor.has_disk_faults() || actor.process.node.is_ending();
+            let has_cause = actor.records().plan.has_disk_faults() || actor.process.node.is_ending();
             actor.ensure(BACKUP, has_cause, || format!("{call} ends with an error on a sound disk: {error}"));
             return Ok(());
         }

@@ -60,10 +60,13 @@ pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
     held.leave(actor).await
 }
 
-/// A TTL must cover two renewals, which take two round trips each on a follower. Otherwise a waiter never gets a lock.
+/// A renewal takes two round trips on a follower. A TTL must cover two renewals, and a third is the margin.
+const LATENCIES_PER_TTL: u32 = 3 * 4;
+
+/// With a shorter TTL a waiter would never get its lock.
 pub(super) fn draw_ttl(actor: &Actor) -> Duration {
     let latency = Duration::from_micros(actor.records().plan.setup.latency_us);
-    Duration::from_secs(1 + (12 * latency).as_secs() + actor.below(2))
+    Duration::from_secs(1 + (LATENCIES_PER_TTL * latency).as_secs() + actor.below(2))
 }
 
 /// The holder: the entry that was created first.

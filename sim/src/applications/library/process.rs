@@ -9,7 +9,7 @@ use quorate::{Node, typed};
 use quorate_check::history::Violation;
 use quorate_sim::SplitMix;
 use quorate_sim::hosted::Reporter;
-use quorate_sim::plan::{FaultSpec, RunPlan};
+use quorate_sim::plan::RunPlan;
 use quorate_sim::platform::{SimPlatform, SimRuntime, global_now};
 
 use super::history::{Call, History};
@@ -45,10 +45,6 @@ impl Shared {
 
     pub(super) fn heartbeat(&self) -> Duration {
         Duration::from_millis(self.plan.setup.heartbeat_ms)
-    }
-
-    pub(super) fn has_disk_faults(&self) -> bool {
-        self.plan.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::Disk(_)))
     }
 }
 

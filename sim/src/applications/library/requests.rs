@@ -204,7 +204,7 @@ fn unpack(file: &[u8]) -> Result<(u64, Vec<u64>), String> {
 async fn defragment(process: &Process) {
     process.count("calls of Node::defragment");
     if let Err(error @ DefragmentError::NoSpace) = process.node.defragment().await {
-        process.ensure(process.shared.has_disk_faults(), DEFRAGMENTS, || format!("returns: {error}"));
+        process.ensure(process.shared.plan.has_disk_faults(), DEFRAGMENTS, || format!("returns: {error}"));
     }
 }
 

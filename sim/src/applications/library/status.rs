@@ -147,7 +147,7 @@ impl Sample {
         process.ensure(can_serve || health.ready.is_err(), HEALTH_IS_CONSISTENT, || {
             "is ready, but is not live, or lacks a cluster or a leader".to_owned()
         });
-        process.ensure(!node.disk_full() || process.shared.has_disk_faults(), FULL_DISK_HAS_A_CAUSE, || {
+        process.ensure(!node.disk_full() || process.shared.plan.has_disk_faults(), FULL_DISK_HAS_A_CAUSE, || {
             "reports a full disk in a run without disk faults".to_owned()
         });
     }

@@ -8,7 +8,7 @@ use model::call::Call;
 use model::coverage::{Coverage, Goal, PROBE};
 use model::log::{Entry, ModelCommand};
 use quorate_check::history::Violation;
-use quorate_sim::plan::{FaultSpec, RunPlan};
+use quorate_sim::plan::RunPlan;
 use quorate_sim::subject::RunLog;
 
 use super::history::LEASE;
@@ -75,8 +75,7 @@ impl EtcdRun<'_> {
 
     /// A lease has its full TTL after the migration. Only a clock step can make it due sooner.
     fn check_first_seal(&self, first_write_ns: Option<u64>) -> Result<(), Violation> {
-        let has_clock_steps = self.plan.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::ClockStep(..)));
-        let due_ns = self.ttl_s.map(|ttl_s| if has_clock_steps { 0 } else { ttl_s * 1_000_000_000 });
+        let due_ns = self.ttl_s.map(|ttl_s| if self.plan.has_clock_steps() { 0 } else { ttl_s * 1_000_000_000 });
         let allowed_ns = first_write_ns.into_iter().chain(due_ns).min().unwrap_or(u64::MAX);
         let Some((machine, sealed_ns)) = self.sealed_ns.iter().find(|(_, sealed_ns)| **sealed_ns < allowed_ns) else {
             return Ok(());
