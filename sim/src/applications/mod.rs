@@ -12,6 +12,7 @@
 
 mod activities;
 mod counters;
+mod goals;
 pub(crate) mod handle;
 mod host;
 pub(crate) mod library;
@@ -19,7 +20,7 @@ pub(crate) mod library;
 use std::fmt;
 use std::sync::Arc;
 
-use model::coverage::{Coverage, Goal, PROBE};
+use model::coverage::Coverage;
 use model::timeline::Timeline;
 use quorate_check::history::Violation;
 use quorate_sim::hosted::HostedProgram;
@@ -27,24 +28,7 @@ use quorate_sim::plan::RunPlan;
 use quorate_sim::subject::RunLog;
 
 pub(crate) use self::activities::{Activities, ActivitySpec};
-
-/// The events that the programs count, and without which one of their rules would judge nothing.
-pub(crate) const GOALS: &[Goal] = &[
-    ("calls of the handle that compaction has overtaken", PROBE),
-    ("ids of the handle's leases that were granted again", PROBE),
-    ("leader tasks that a transfer ended", PROBE),
-    ("leadership transfers through the handle", PROBE),
-    ("leases of the handle that outlived their TTL after the faults", PROBE),
-    ("leases of the handle that were lost", PROBE),
-    ("locks of the handle that followed a dropped holder and a dropped waiter", PROBE),
-    ("runs in which a transfer ended a leader task", PROBE),
-    ("runs in which only the deletion of its key ended a wait in Lock::lost", PROBE),
-    ("watches of the handle that were resumed", PROBE),
-    ("writes of the handle that exceeded the quota", PROBE),
-    ("writes of the handle that were cancelled", PROBE),
-    ("writes of the handle that were not applied", PROBE),
-    ("writes of the handle with an unknown outcome", PROBE),
-];
+pub(crate) use self::goals::GOALS;
 
 /// What a preset knows of its program.
 #[derive(Debug)]

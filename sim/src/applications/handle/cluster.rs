@@ -8,6 +8,7 @@ use quorate_sim::platform::SimRuntime;
 use quorate_store::{Error, MemberError, NewMember, NodeId, Reason};
 
 use super::actor::{Actor, require};
+use crate::applications::goals;
 
 const STATUS: &str = "the handle reports its own node, and a leader that was elected";
 const READY: &str = "Store::ready returns when the node is a member and has caught up, or stops";
@@ -89,7 +90,7 @@ async fn transfer_leadership(actor: &Actor) {
     let call = actor.begin("calls of Store::transfer_leadership", to.as_deref().unwrap_or("any voter"));
     let term = actor.store.status().term;
     let Ok(leader) = actor.store.transfer_leadership(to.as_deref()).await else { return };
-    actor.count("leadership transfers through the handle");
+    actor.count(goals::TRANSFERS);
     // Another voter than the requested one may win the election.
     actor.defer(&call, TRANSFERS, move |_, _, log| {
         let was_elected = log.cluster.leaders.range(term..).any(|(_, (id, _))| *id == leader.0);

@@ -13,6 +13,7 @@ use quorate_store::{Error, Retention};
 use super::actor::{Actor, require};
 use super::data::compare_entries;
 use super::reads::is_at;
+use crate::applications::goals;
 
 const COMPACTS: &str = "a compaction through the handle discards the history before its revision";
 const SETTINGS: &str = "a setting is in effect when the handle has set it";
@@ -42,7 +43,7 @@ pub(super) async fn quota_round(actor: &Actor) -> Result<(), Error> {
     if set_quota(actor, 1 + actor.below(2_000)).await.is_ok() {
         for _ in 0..3 {
             if let Err(Error::QuotaExceeded) = actor.put(&actor.key()).await {
-                actor.count("writes of the handle that exceeded the quota");
+                actor.count(goals::WRITES_OVER_QUOTA);
             }
         }
     }

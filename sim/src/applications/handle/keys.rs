@@ -9,6 +9,7 @@ use quorate_store::{Error, Json};
 use super::actor::Actor;
 use super::data::{DATA, quoted};
 use super::writes::{Reported, only, put};
+use crate::applications::goals;
 
 const JSON: &str = "a JSON value is read as it was written, and other values are errors";
 
@@ -62,7 +63,7 @@ async fn write_unserializable(actor: &Actor, key: &ByteString) {
 /// The write may still be applied, but only once.
 async fn cancel_write(actor: &Actor, key: &ByteString) {
     if actor.store.timeout(actor.duration(20), actor.put(key)).await.is_none() {
-        actor.count("writes of the handle that were cancelled");
+        actor.count(goals::WRITES_CANCELLED);
     }
 }
 

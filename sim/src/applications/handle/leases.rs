@@ -16,6 +16,7 @@ use super::actor::{Actor, Call, require, time_text};
 use super::data::quoted;
 use super::transactions::{self, Part};
 use super::writes::{Reported, only, put};
+use crate::applications::goals;
 
 const GRANTED: &str = "a lease of the handle is granted with its TTL, rounded up to seconds";
 const RENEWED: &str = "a lease of the handle is renewed until it is lost";
@@ -191,7 +192,7 @@ fn require_margin(actor: &Actor, call: &Call, lease: &Lease, trusted_ns: Arc<Ato
 
 /// [`Lease::lost`] has completed. The lease was `requested` at this time.
 pub(super) fn check_loss(actor: &Actor, lease: &Lease, requested: Moment) {
-    actor.count("leases of the handle that were lost");
+    actor.count(goals::LEASES_LOST);
     // The holder keeps a margin, which is never as much as half of the TTL.
     if requested.elapsed() >= lease.ttl() / 2 || actor.process.node.is_ending() {
         return;
@@ -212,7 +213,7 @@ async fn outlive_ttl(actor: &Actor) -> Result<(), Error> {
                 break;
             }
         }
-        actor.count("leases of the handle that outlived their TTL after the faults");
+        actor.count(goals::LEASES_KEPT_ALIVE);
         Ok(())
     };
     actor.must(RENEWED, "a lease that outlives its TTL".to_owned(), attempts).await
@@ -238,7 +239,7 @@ async fn drop_lease(actor: &Actor) -> Result<(), Error> {
 /// Uses the id of a revoked lease, which another client may have granted again.
 async fn reuse_id(actor: &Actor, id: LeaseId) -> Result<(), Error> {
     if actor.chance(500) {
-        actor.count("ids of the handle's leases that were granted again");
+        actor.count(goals::LEASE_IDS_REUSED);
         drop(actor.process.node.write(KvCommand::LeaseGrant { id: id.0, ttl_s: 1 }.encode()).await);
     }
     put_with_id(actor, id, &actor.key()).await

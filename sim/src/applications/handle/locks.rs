@@ -17,6 +17,7 @@ use super::actor::{Actor, Call, require};
 use super::data::{entry_text, quoted};
 use super::leases::{self, ENDLESS_TTL};
 use super::transactions::{self, Condition, Part, equals, put_new_value};
+use crate::applications::goals;
 
 const EXCLUSIVE: &str = "the handle grants a lock only to the first in its queue";
 const ACQUIRED: &str = "a waiter of the handle gets a lock that is released";
@@ -123,7 +124,7 @@ async fn leave_queue(actor: &Actor) -> Result<(), Error> {
     drop(actor.store.timeout(actor.duration(300), lock(actor, &name, ENDLESS_TTL)).await);
     drop(first);
     lock(actor, &name, ENDLESS_TTL).await?;
-    actor.count("locks of the handle that followed a dropped holder and a dropped waiter");
+    actor.count(goals::LOCKS_AFTER_DROPS);
     Ok(())
 }
 
@@ -236,7 +237,7 @@ impl Held {
             self.check_loss(actor);
         }
         if is_waiting && !matches!(loss, Loss::LeaseRevoked) && self.lock.lease().lost().now_or_never().is_none() {
-            actor.records().counters.mark("runs in which only the deletion of its key ended a wait in Lock::lost");
+            actor.records().counters.mark(goals::RUNS_WITH_DELETED_LOCK);
         }
         Ok(())
     }

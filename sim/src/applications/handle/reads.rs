@@ -7,6 +7,7 @@ use quorate_store::{Entry, Error, Listing};
 
 use super::actor::{Actor, Call, require};
 use super::data::{compare_entries, compare_entry, key_value, quoted};
+use crate::applications::goals;
 
 const CURRENT: &str = "a read of the handle returns a state from the time of its call";
 const PAST: &str = "a read of the handle at a revision returns the key as it was then";
@@ -79,7 +80,7 @@ impl Actor {
 
     /// A call that needed `revision` has failed with [`Error::Compacted`].
     pub(super) fn check_compacted(&self, call: &Call, revision: u64, oldest: u64) {
-        self.count("calls of the handle that compaction has overtaken");
+        self.count(goals::CALLS_OVERTAKEN);
         self.defer(call, COMPACTED, move |call, timeline, _| {
             let history = &call.last_state(timeline).mvcc;
             // A store that had keys before it kept a history has no events of the revision at which that began.

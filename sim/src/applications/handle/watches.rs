@@ -13,6 +13,7 @@ use quorate_store::{Error, Event, Watch};
 
 use super::actor::{Actor, Call, any_step, require};
 use super::data::{DATA, entry_text, key_value, quoted};
+use crate::applications::goals;
 
 const NO_GAPS: &str = "a watch of the handle reports the changes in order, with none missing and none twice";
 const CATCHES_UP: &str = "a watch of the handle reports a change soon";
@@ -65,7 +66,7 @@ pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
         } else if revision > watcher.position {
             watcher.read_up_to(revision).await?;
             if actor.chance(300) {
-                actor.count("watches of the handle that were resumed");
+                actor.count(goals::WATCHES_RESUMED);
                 watcher = Watcher::after(actor, range.clone(), revision - actor.below(2));
             }
         }

@@ -12,6 +12,7 @@ use quorate_store::{Error, TxnResult};
 
 use super::actor::{Actor, Call, any_step, is_unavailable, require};
 use super::data::{UNIQUE_MARK, compare_entry, entry_text, key_value, quoted};
+use crate::applications::goals;
 
 const ATOMIC: &str = "a write of the handle takes effect atomically during its call, and returns its result";
 const JUSTIFIED: &str = "the handle rejects a write only for the reason that it gives";
@@ -62,7 +63,7 @@ impl Actor {
                     any_step(call.steps(timeline), |step| check_result(&txn, &reported, step, timeline, last_revision))
                 });
             }
-            Err(Error::Unknown(_) | Error::Internal(_)) => self.count("writes of the handle with an unknown outcome"),
+            Err(Error::Unknown(_) | Error::Internal(_)) => self.count(goals::WRITES_UNKNOWN),
             Err(error) => self.check_failure(&call, txn, error),
         }
         result
@@ -87,7 +88,7 @@ impl Actor {
     }
 
     fn check_failure(&self, call: &Call, txn: Txn, error: &Error) {
-        self.count("writes of the handle that were not applied");
+        self.count(goals::WRITES_NOT_APPLIED);
         let values = unique_values(&txn);
         let text = error.to_string();
         self.defer(call, NOT_APPLIED_INVISIBLE, move |_, timeline, _| {

@@ -23,6 +23,7 @@ use quorate_sim::platform::{SimRuntime, global_now};
 
 use super::leaders::{Election, LeaderTasks};
 use super::process::{Process, Shared};
+use crate::applications::goals;
 use crate::applications::host::eventually;
 
 const STARTS_ON_LEADER: &str = "a leader task starts only on the leader";
@@ -188,7 +189,7 @@ async fn count_transfers(process: &Process, dropped_at: &DroppedAt) {
     while leaders.changed().await.is_ok() {
         let since_drop = lock(dropped_at).take().map(|at_ns| Duration::from_nanos(global_now() - at_ns));
         if since_drop.is_some_and(|time| time < process.shared.heartbeat() * 3 / 4) && !process.node.is_ending() {
-            process.count("leader tasks that a transfer ended");
+            process.count(goals::TASKS_ENDED_BY_TRANSFER);
             lock(&tasks.state).ended_by_transfer += 1;
         }
     }

@@ -9,6 +9,7 @@ use quorate::inside::watch::OrderedWatch;
 use quorate::{ClusterId, Fence};
 
 use crate::applications::counters::Counters;
+use crate::applications::goals;
 
 /// The tasks and leaders of all processes. A node that has lost its disk may bootstrap a cluster of its own.
 pub(super) struct LeaderTasks {
@@ -40,7 +41,7 @@ impl LeaderTasks {
     /// Counts the runs that would show a task that outlives a transfer.
     pub(super) fn count_run(&self, counters: &Counters) {
         if lock(&self.state).ended_by_transfer > 0 {
-            counters.count("runs in which a transfer ended a leader task");
+            counters.count(goals::RUNS_WITH_ENDED_TASK);
         }
     }
 }
