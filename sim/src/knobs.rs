@@ -33,8 +33,6 @@ const CHUNK_BYTES: &str = "snapshot.chunk_bytes";
 const CHUNK_BYTES_MIN: u64 = 16;
 /// The bytes of a write in the state, besides its padding.
 const ROW_BYTES: u64 = 100;
-/// The bytes that the activity `scans` of the preset `applications` adds to the state.
-const SCANS_BYTES: u64 = 200_000;
 /// The limits on the chunks of a snapshot, and on their latencies together.
 const CHUNKS_MAX: u64 = 1_000;
 const TRANSFER_US_MAX: u64 = 1_000_000;
@@ -68,8 +66,9 @@ pub fn draw(seed: u64) -> BTreeMap<String, u64> {
     values
 }
 
-/// Fits the knobs to the faults and the workload of a plan, which must be final.
-pub fn adapt(plan: &mut RunPlan) {
+/// Fits the knobs to the faults and the workload of a plan, which must be final. `program_bytes` is what its program
+/// adds to the state.
+pub fn adapt(plan: &mut RunPlan, program_bytes: u64) {
     if plan.maintenance().is_some() {
         // Such a run requires that every request succeeds before its client gives up.
         plan.knobs.retain(|name, _| !REJECTING.iter().chain(&SLOWING).any(|start| name.starts_with(start)));
@@ -84,7 +83,7 @@ pub fn adapt(plan: &mut RunPlan) {
     // Only on a slow link does a transfer take long enough to be interrupted within a value.
     let has_slow_link = plan.slowest_link_ms() > 0 && !plan.knobs.is_empty();
     if let Some(drawn) = plan.knobs.get(CHUNK_BYTES).copied().or(has_slow_link.then_some(0)) {
-        plan.knobs.insert(CHUNK_BYTES.to_owned(), chunk_bytes_min(plan).max(drawn));
+        plan.knobs.insert(CHUNK_BYTES.to_owned(), chunk_bytes_min(plan, program_bytes).max(drawn));
     }
 }
 
@@ -100,13 +99,10 @@ fn heavy_timeout_ms_min(plan: &RunPlan) -> u64 {
 }
 
 /// The smallest chunks with which a snapshot of the plan's state takes neither much CPU time nor many round trips.
-fn chunk_bytes_min(plan: &RunPlan) -> u64 {
+fn chunk_bytes_min(plan: &RunPlan, program_bytes: u64) -> u64 {
     let workload = &plan.workload;
     // With a history, the state retains every write.
-    let mut state_bytes = workload.operations() * (workload.padding_bytes as u64 + ROW_BYTES);
-    if workload.api.split_whitespace().any(|word| word == "scans") {
-        state_bytes += SCANS_BYTES;
-    }
+    let state_bytes = workload.operations() * (workload.padding_bytes as u64 + ROW_BYTES) + program_bytes;
     let chunks_max = (TRANSFER_US_MAX / plan.setup.latency_us.max(1)).clamp(1, CHUNKS_MAX);
     let default = SNAPSHOT.chunk_bytes.default as u64;
     state_bytes.div_ceil(chunks_max).clamp(CHUNK_BYTES_MIN, default)
@@ -198,7 +194,7 @@ mod tests {
             let mut plan = RunPlan::new(0, 3, 1_000);
             plan.setup.sync_us_max = sync_us_max;
             plan.knobs.insert(HEAVY_TIMEOUT.to_owned(), drawn_ms);
-            adapt(&mut plan);
+            adapt(&mut plan, 0);
             assert_eq!(value(&plan, HEAVY_TIMEOUT), adapted_ms);
         }
     }

@@ -20,12 +20,14 @@ pub(crate) mod library;
 use std::fmt;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use model::coverage::Coverage;
 use model::timeline::Timeline;
 use quorate_check::history::Violation;
 use quorate_sim::hosted::HostedProgram;
 use quorate_sim::plan::RunPlan;
-use quorate_sim::subject::RunLog;
+use quorate_sim::platform::World;
+use quorate_sim::subject::{CheckResult, RunLog};
 
 pub(crate) use self::activities::{Activities, ActivitySpec};
 pub(crate) use self::goals::GOALS;
@@ -37,6 +39,10 @@ pub(crate) struct ProgramSpec {
     pub(crate) activities: &'static [ActivitySpec],
     /// Creates the program of one run.
     pub(crate) create: fn(&RunPlan, &Activities) -> Arc<dyn Program>,
+    /// The bytes that the activities may add to the state, besides a few small keys.
+    pub(crate) state_bytes: fn(&Activities) -> u64,
+    /// The script that starts, adds and removes nodes after the run, in a second cluster.
+    pub(crate) epilogue: for<'a> fn(&'a RunPlan, &'a Activities, &'a World) -> BoxFuture<'a, CheckResult>,
 }
 
 /// A hosted program with rules of its own.

@@ -48,7 +48,7 @@ pub use self::preset::Preset;
 use self::server::Server;
 use self::tasks::{Draw, Memory};
 use self::thresholds::Thresholds;
-use crate::applications::{self, Program, ProgramSpec, handle, library};
+use crate::applications::{self, Program, ProgramSpec, library};
 
 /// The situations that a sweep of the mixed workload must reach.
 pub fn goals() -> Vec<Goal> {
@@ -271,10 +271,8 @@ impl Subject for ServerSubject {
         // The model follows a store through one restore only.
         let mut result = if self.0.features.has(Feature::Backups) && !self.0.has_variant(Variant::Backup) {
             restore::check(&self.0, world, &calls_of(history), log).await
-        } else if self.0.is_library() {
-            library::lifecycle::check(self.0.plan.seed, &self.0.features.activities, world).await
-        } else if preset::of(&self.0.plan) == Ok(Preset::Applications) {
-            handle::members::check(&self.0.features.activities, world).await
+        } else if let Some(program) = self.0.program_spec {
+            (program.epilogue)(&self.0.plan, &self.0.features.activities, world).await
         } else {
             CheckResult::default()
         };

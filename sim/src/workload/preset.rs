@@ -104,7 +104,9 @@ impl Preset {
             return other.draw(seed);
         }
         let mut plan = if self == Self::Situations { self.draw_situation(seed) } else { self.draw_freely(seed) };
-        knobs::adapt(&mut plan);
+        let program_bytes =
+            self.program().map_or(0, |program| (program.state_bytes)(&Activities::draw(program.activities, seed)));
+        knobs::adapt(&mut plan, program_bytes);
         plan
     }
 

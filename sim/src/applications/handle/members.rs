@@ -45,7 +45,7 @@ struct Member {
     store: Store,
 }
 
-pub(crate) async fn check(activities: &Activities, world: &World) -> CheckResult {
+pub(super) async fn check(activities: &Activities, world: &World) -> CheckResult {
     if !activities.has(&MEMBERS) {
         return CheckResult::default();
     }

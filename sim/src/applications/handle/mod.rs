@@ -21,7 +21,7 @@ mod keys;
 mod leader_tasks;
 mod leases;
 mod locks;
-pub(crate) mod members;
+mod members;
 mod reads;
 mod records;
 mod scans;
@@ -85,6 +85,8 @@ pub(crate) const SPEC: ProgramSpec = ProgramSpec {
         MEMBERS,
     ],
     create: |plan, activities| Arc::new(Application::new(plan, activities)),
+    state_bytes: |activities| if activities.has(&SCANS) { scans::STATE_BYTES } else { 0 },
+    epilogue: |_, activities, world| Box::pin(members::check(activities, world)),
 };
 
 /// A few calls of an activity. An error ends the round: its rule has judged it.

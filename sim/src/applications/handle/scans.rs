@@ -9,6 +9,8 @@ use super::reads::{ONE_REVISION, is_at, keys_at};
 use super::transactions::{self, TXN_OPS_MAX, put_new_value};
 
 const PREFIX: &str = "many/";
+/// The bytes that the rounds of a run add to the state and its history.
+pub(super) const STATE_BYTES: u64 = 200_000;
 
 pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
     // The largest count exceeds the first page even at its production size.

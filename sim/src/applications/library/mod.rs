@@ -13,7 +13,7 @@ mod history;
 pub(crate) mod journal;
 mod leader_tasks;
 mod leaders;
-pub(crate) mod lifecycle;
+mod lifecycle;
 mod process;
 mod requests;
 mod status;
@@ -49,6 +49,8 @@ const LIFECYCLE: ActivitySpec = ActivitySpec { name: "lifecycle", per_mille: 250
 pub(crate) const SPEC: ProgramSpec = ProgramSpec {
     activities: &[WRITES, READS, BACKUPS, DEFRAGMENTATION, LEADER_TASKS, TRANSFERS, WATCHES, STATUS, LIFECYCLE],
     create: |plan, activities| Arc::new(Library(Arc::new(Shared::new(plan, activities)))),
+    state_bytes: |_| 0,
+    epilogue: |plan, activities, world| Box::pin(lifecycle::check(plan.seed, activities, world)),
 };
 
 struct Library(Arc<Shared>);

@@ -25,7 +25,7 @@ const FIRST: &str = "first";
 const SECOND: &str = "second";
 const RESTORED: &str = "restored";
 
-pub(crate) async fn check(seed: u64, activities: &Activities, world: &World) -> CheckResult {
+pub(super) async fn check(seed: u64, activities: &Activities, world: &World) -> CheckResult {
     if !activities.has(&LIFECYCLE) {
         return CheckResult::default();
     }
