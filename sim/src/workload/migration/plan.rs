@@ -14,6 +14,8 @@ const SEAL_SYNCS: u64 = 10;
 const WAITS_PER_MILLE: u32 = 750;
 /// The share of runs in which no member seals its files in time.
 const STALLED_SEAL_PER_MILLE: u32 = 100;
+/// The share of the other runs in which a member is killed between the renames of its seal and its last sync.
+const INTERRUPTED_SEAL_PER_MILLE: u32 = 200;
 
 /// Turns a drawn plan into a migration. Returns the words that follow the name of the preset.
 pub(crate) fn draw(plan: &mut RunPlan) -> String {
@@ -40,6 +42,8 @@ pub(crate) fn draw(plan: &mut RunPlan) -> String {
     crash_the_first_write(plan, rng);
     if rng.chance(STALLED_SEAL_PER_MILLE) {
         stall_the_seal(plan, rng);
+    } else if rng.chance(INTERRUPTED_SEAL_PER_MILLE) {
+        interrupt_the_seal(plan, rng);
     }
     plan.faults.sort_by_key(|fault| fault.at_ms);
     let variants: String = variants.iter().map(|variant| format!(" {}", name_of(variant))).collect();
@@ -129,6 +133,15 @@ fn stall_the_seal(plan: &mut RunPlan, rng: &mut SplitMix) {
         let fault = DiskFault::SlowSyncs { victim: Victim::Node(node), class: FileClass::Other, ms };
         add(plan, burst_ms, 3_000, FaultSpec::Disk(fault));
     }
+}
+
+/// With slow syncs each step of the seal takes long enough to be hit.
+fn interrupt_the_seal(plan: &mut RunPlan, rng: &mut SplitMix) {
+    let Some(&burst_ms) = plan.workload.bursts_ms.iter().min() else { return };
+    let victim = draw_node(plan.nodes, rng);
+    let ms = 200;
+    add(plan, burst_ms, 1_000, FaultSpec::Disk(DiskFault::SlowSyncs { victim, class: FileClass::Other, ms }));
+    add(plan, burst_ms + rng.between(ms, 3 * ms), rng.skewed(1, 1_000), FaultSpec::Kill(victim));
 }
 
 fn draw_crash(nodes: u32, rng: &mut SplitMix) -> FaultSpec {

@@ -97,7 +97,23 @@ pub(super) fn partition_after_forwarded_writes(it: &mut Situation) {
         ..Workload::default()
     };
     it.clients(&[Rest], workload);
-    let at_ms = READY_MS + it.rng.between(10, 40);
+    let mut at_ms = READY_MS + it.rng.between(10, 40);
     let node = it.rng.between(2, NODES.into()) as u32;
+    if it.rng.chance(500) {
+        fill_send_queue(it);
+        at_ms = READY_MS - 5;
+    }
     it.fault(at_ms, 4_000, FaultSpec::Partition(vec![node]));
+}
+
+/// A whole window of small appends waits for a node that is cut off, and heartbeats fill the rest of the send queue.
+fn fill_send_queue(it: &mut Situation) {
+    it.knob("config.socket_bytes", 1, 1);
+    it.knob("config.append_bytes_max", 64, 64);
+    it.knob("config.queue_frames_max", 72, 72);
+    it.plan.knobs.remove("config.stream_requests_max");
+    it.plan.knobs.remove("config.stream_bytes_max");
+    // Each client soon waits for the node that is cut off.
+    it.plan.workload.clients = 60;
+    it.plan.workload.burst_ops = 3;
 }
