@@ -234,7 +234,7 @@ impl Drive {
         self.lock().stall(global_now(), nanos(duration));
     }
 
-    /// For the next `duration`, adds `longer` to every sync of a file of this class.
+    /// For the next `duration`, adds `longer` to every sync of a file or directory of this class.
     pub fn slow_syncs(&self, class: FileClass, longer: Duration, duration: Duration) {
         self.lock().slow_syncs = Some((class, nanos(longer), global_now() + nanos(duration)));
     }

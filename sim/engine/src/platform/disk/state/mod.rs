@@ -458,6 +458,16 @@ impl DiskState {
         duration
     }
 
+    /// The additional time of a sync of this class, in nanoseconds.
+    fn slow_sync_delay(&self, class: FileClass) -> u64 {
+        match (self.slow_syncs, &self.active) {
+            (Some((slow_class, longer, until)), Some(active)) if slow_class == class => {
+                longer.min(until.saturating_sub(active.cursor))
+            }
+            _ => 0,
+        }
+    }
+
     pub(super) fn sync(&mut self, inode: &Arc<Inode>) -> io::Result<()> {
         self.check_in_step("sync", &inode.label);
         self.check_writable()?;
@@ -466,12 +476,7 @@ impl DiskState {
             let before = if active.synced.insert(inode.id) { inode.content().unsynced_bytes() as u64 } else { 0 };
             before + std::mem::take(&mut active.unsynced_bytes)
         });
-        let mut duration = self.sync_duration(unsynced);
-        if let (Some((class, longer, until)), Some(active)) = (self.slow_syncs, &self.active)
-            && class == inode.class
-        {
-            duration += longer.min(until.saturating_sub(active.cursor));
-        }
+        let duration = self.sync_duration(unsynced) + self.slow_sync_delay(inode.class);
         self.record(duration, DiskAction::Sync { inode: inode.clone(), fails });
         if fails { Err(eio()) } else { Ok(()) }
     }
@@ -483,7 +488,7 @@ impl DiskState {
         }
         self.check_writable()?;
         let fails = self.sync_fails(None);
-        let duration = self.sync_duration(0);
+        let duration = self.sync_duration(0) + self.slow_sync_delay(FileClass::Other);
         self.record(duration, DiskAction::SyncDir { dir: dir.to_owned(), fails });
         if fails { Err(eio()) } else { Ok(()) }
     }
