@@ -23,7 +23,7 @@ const SLOWING: [&str; 2] = ["apply.sweep_keys_max", "apply.compaction_tick_"];
 const SMALL_SOCKETS_LATENCY_US_MAX: u64 = 5_000;
 
 const HEAVY_TIMEOUT: &str = "rejection.heavy_timeout";
-/// The most heavy writes that a node receives at once after the faults: those of two locks with two clients each.
+/// The heavy writes that may queue at a node after the faults: two clients each acquire and release two locks.
 const FINAL_HEAVY_WRITES: u64 = 8;
 /// The longest stalls of the two syncs of a commit.
 const STALLS_MS: u64 = 400;

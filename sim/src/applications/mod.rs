@@ -20,7 +20,7 @@ pub(crate) mod library;
 use std::fmt;
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::LocalBoxFuture;
 use model::coverage::Coverage;
 use model::timeline::Timeline;
 use quorate_check::history::Violation;
@@ -42,7 +42,7 @@ pub(crate) struct ProgramSpec {
     /// The bytes that the activities may add to the state, besides a few small keys.
     pub(crate) state_bytes: fn(&Activities) -> u64,
     /// The script that starts, adds and removes nodes after the run, in a second cluster.
-    pub(crate) epilogue: for<'a> fn(&'a RunPlan, &'a Activities, &'a World) -> BoxFuture<'a, CheckResult>,
+    pub(crate) epilogue: for<'a> fn(&'a RunPlan, &'a Activities, &'a World) -> LocalBoxFuture<'a, CheckResult>,
 }
 
 /// A hosted program with rules of its own.

@@ -18,7 +18,7 @@ pub const FOUND_WITHIN_MS: u64 = 3_000;
 /// How long a node may run after its copy has taken over its address in the membership. Only then can the peers probe
 /// the copy. The node needs up to three rounds of pings: one in flight, one that starts a probe, one for the result.
 pub(crate) const DISPLACED_WITHIN_MS: u64 = 6_000;
-/// The additional time for a node that is restored to a disk from before its admission. It serves nothing, and may ask
+/// The additional time until a node is rejected whose disk is from before its admission. It serves nothing, and may ask
 /// dead addresses before it reaches a peer.
 pub(crate) const BLANK_DISK_DELAY_MS: u64 = 3_000;
 

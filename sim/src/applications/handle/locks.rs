@@ -61,10 +61,10 @@ pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
     held.leave(actor).await
 }
 
-/// A renewal takes two round trips on a follower. A TTL must cover two renewals, and a third is the margin.
+/// A renewal takes two round trips on a follower. A TTL covers three renewals: two are required, one is a margin.
 const LATENCIES_PER_TTL: u32 = 3 * 4;
 
-/// With a shorter TTL a waiter would never get its lock.
+/// A TTL that is long enough for a waiter to get its lock.
 pub(super) fn draw_ttl(actor: &Actor) -> Duration {
     let latency = Duration::from_micros(actor.records().plan.setup.latency_us);
     Duration::from_secs(1 + (LATENCIES_PER_TTL * latency).as_secs() + actor.below(2))

@@ -14,7 +14,7 @@ const SEAL_SYNCS: u64 = 10;
 const WAITS_PER_MILLE: u32 = 750;
 /// The share of runs in which no member seals its files in time.
 const STALLED_SEAL_PER_MILLE: u32 = 100;
-/// The share of the other runs in which a member is killed between the renames of its seal and its last sync.
+/// The share of the other runs in which a kill is aimed between the renames of a seal and its last sync.
 const INTERRUPTED_SEAL_PER_MILLE: u32 = 200;
 
 /// Turns a drawn plan into a migration. Returns the words that follow the name of the preset.
@@ -135,7 +135,7 @@ fn stall_the_seal(plan: &mut RunPlan, rng: &mut SplitMix) {
     }
 }
 
-/// With slow syncs each step of the seal takes long enough to be hit.
+/// Slow syncs lengthen each step of the seal, so that a kill can interrupt it.
 fn interrupt_the_seal(plan: &mut RunPlan, rng: &mut SplitMix) {
     let Some(&burst_ms) = plan.workload.bursts_ms.iter().min() else { return };
     let victim = draw_node(plan.nodes, rng);
