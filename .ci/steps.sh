@@ -288,6 +288,11 @@ step_neighbours() {
     with_release tests/bench/neighbours/run
 }
 
+step_degradation() {
+    need strace strace ip iproute2
+    with_release tests/bench/degradation/run
+}
+
 # Tests that are ignored because they take minutes. They run one at a time, because each can saturate two cores or the
 # disk, and some have deadlines. Then the model of the bootstrap, with more cases.
 step_long() {
