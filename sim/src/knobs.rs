@@ -66,6 +66,13 @@ pub fn draw(seed: u64) -> BTreeMap<String, u64> {
     values
 }
 
+/// A drawn value for every knob whose name starts with `prefix`.
+pub fn all_drawn(seed: u64, prefix: &str) -> BTreeMap<String, u64> {
+    let draw =
+        |knob: KnobSpec| (knob.name.to_owned(), draw_value(&knob.drawn, &mut SplitMix::labelled(seed, knob.name)));
+    all().into_iter().filter(|knob| knob.name.starts_with(prefix)).map(draw).collect()
+}
+
 /// Fits the knobs to the faults and the workload of a plan, which must be final. `program_bytes` is what its program
 /// adds to the state.
 pub fn adapt(plan: &mut RunPlan, program_bytes: u64) {

@@ -16,7 +16,7 @@ use crate::monitor::InFlightOps;
 use crate::plan::Workload;
 use crate::platform::{SimRuntime, global_now};
 use crate::process::{LiveNode, ProcessHandle};
-use crate::subject::{OpStatus, Serials, Subject};
+use crate::subject::{HealthReport, OpStatus, Serials, Subject};
 use crate::trace::{Event, Trace};
 
 /// A request that times out may still take effect.
@@ -233,6 +233,19 @@ impl<S: Subject> SimClient<S> {
         let (sender, receiver) = oneshot::channel();
         machine.serve(&"a health probe", async move { _ = sender.send(S::probe(service).await) })?;
         SimRuntime::timeout(within, receiver).await.ok()?.ok()?
+    }
+
+    /// A node's health report; `None` if it has none, does not respond `within` this time, or is down.
+    pub async fn health_report(&self, (machine, live): &ProcessHandle, within: Duration) -> Option<HealthReport> {
+        let service = self.service(machine.node(), &live()?);
+        let (sender, receiver) = oneshot::channel();
+        machine.serve(&"a health report", async move { _ = sender.send(S::health_report(service).await) })?;
+        SimRuntime::timeout(within, receiver).await.ok()?.ok()?
+    }
+
+    /// Another client of the same run.
+    pub fn fork(&self, seed: u64, number: u64) -> Self {
+        Self::new(self.subject.clone(), seed, number, self.journal.clone())
     }
 
     /// Drops the client APIs of all processes, to free what they hold.

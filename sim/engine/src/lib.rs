@@ -95,7 +95,7 @@
 //!  in a run:  cluster boots production nodes ── clients call the subject's API ── nemesis injects faults
 //!                  └──────── monitor: observations of logs, votes, applies, metrics ────────┘
 //!             heal a core → it must serve alone → heal everything → every node must serve and catch up
-//!                  → compare logs and states → check the history
+//!                  → serve under persistent conditions → compare logs and states → check the history
 //! ```
 //!
 //! A plan prints as text that can be edited and parsed ([`plan::RunPlan::to_text`], [`plan::RunPlan::parse`]). It holds
@@ -152,6 +152,8 @@ pub mod conformance;
 pub mod cost;
 #[cfg(madsim)]
 pub mod coverage;
+#[cfg(madsim)]
+mod degradation;
 #[cfg(madsim)]
 pub mod explain;
 #[cfg(madsim)]

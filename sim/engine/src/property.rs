@@ -20,6 +20,18 @@ pub const LIVENESS: &str = "liveness after healing";
 /// A healthy quorum serves in bounded time, whatever the faults of the other nodes.
 pub const CORE_LIVENESS: &str = "liveness of a healthy quorum";
 
+/// A quorum that is connected serves in bounded time, however long its disks and links stay slow.
+pub const SLOW_IS_NOT_DOWN: &str = "a slow quorum serves";
+
+/// Each election interrupts clients, and on slow disks for seconds.
+pub const ELECTIONS_ARE_BOUNDED: &str = "persistent conditions cause few elections";
+
+/// Operators and orchestrators act on a health report: they stop, restart or remove what it tells them to.
+pub const HEALTH_MATCHES_PROGRESS: &str = "health says whether a write can commit, and why not";
+
+/// Leadership goes to a healthy member with the highest priority, unless an operator has just moved it elsewhere.
+pub const PRIORITY_IS_FOLLOWED: &str = "leadership follows priorities and operators";
+
 /// Replicas compare their applied states. An operator must replace one of two that differ.
 pub const REPLICAS_AGREE: &str = "no node detects replica divergence";
 

@@ -25,7 +25,7 @@ use crate::property::NO_PANIC;
 use crate::scenario::{self, Step};
 use crate::subject::{Formatters, OpStatus, Subject};
 use crate::trace::{Recorded, Trace};
-use crate::{guarantees, liveness, log, operator};
+use crate::{degradation, guarantees, liveness, log, operator};
 
 #[doc(hidden)]
 #[deprecated]
@@ -275,6 +275,9 @@ async fn execute<S: Subject>(
     let mut converged = liveness::check_all(&mut cluster, &mut last, &plan).await;
     if let Some(version) = subject.final_version().filter(|_| plan.setup.upgrades && converged.is_ok()) {
         converged = liveness::complete_upgrade(&mut cluster, &mut last, &plan, version).await;
+    }
+    if converged.is_ok() && !plan.degradation.is_empty() {
+        converged = degradation::check(&mut cluster, &mut last, &plan).await;
     }
     let recovered = cluster.healthy().filter_map(|member| Some(member.live()?.node.node_id())).collect();
     if converged.is_ok() {

@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 use quorate_check::history::{Operation, Violation};
 
 use crate::SplitMix;
-use crate::plan::{Core, NodeSetup, RunPlan, Workload};
+use crate::plan::{Core, Degradation, NodeSetup, RunPlan, Workload};
 use crate::property::{LIVENESS, NO_PANIC, NO_SPONTANEOUS_STOP};
 use crate::run::RunReport;
 
@@ -62,6 +62,7 @@ enum ShrinkPass {
         chunk: usize,
     },
     Core,
+    Degradation,
     Clients,
     Operations,
     Nodes,
@@ -102,9 +103,9 @@ impl ShrinkPass {
         let faults = halves(plan.faults.len()).map(|chunk| Self::Faults { chunk });
         let bursts = halves(plan.workload.bursts_ms.len()).map(|chunk| Self::Bursts { chunk });
         let knobs = halves(plan.knobs.len()).map(|chunk| Self::Knobs { chunk });
-        let others =
-            [Self::Core, Self::Clients, Self::Operations, Self::Nodes, Self::Sooner, Self::Healing, Self::Durations];
-        parts.chain(faults).chain(bursts).chain(knobs).chain(others).chain([Self::Setup, Self::Workload]).collect()
+        let sizes = [Self::Core, Self::Degradation, Self::Clients, Self::Operations, Self::Nodes];
+        let others = [Self::Sooner, Self::Healing, Self::Durations, Self::Setup, Self::Workload];
+        parts.chain(faults).chain(bursts).chain(knobs).chain(sizes).chain(others).collect()
     }
 
     /// Simpler plans, the simplest first. Each is strictly simpler than `plan`.
@@ -125,6 +126,7 @@ impl ShrinkPass {
                 fewer.map(|knobs| RunPlan { knobs: knobs.into_iter().collect(), ..plan.clone() }).collect()
             }
             Self::Core => vec![RunPlan { core: Core::default(), ..plan.clone() }],
+            Self::Degradation => degradations(plan),
             Self::Clients => {
                 let fewer = smaller(plan.workload.clients.into(), 1).into_iter();
                 fewer.map(|clients| with_workload(plan, |w| w.clients = clients as u32)).collect()
@@ -189,6 +191,7 @@ fn with_nodes(plan: &RunPlan, nodes: u32) -> RunPlan {
     // A spare that a fault names would become another machine.
     let mut plan = RunPlan { nodes, spares: 0, ..plan.clone() };
     plan.setup.clocks.truncate(nodes as usize);
+    plan.setup.leader_priorities.truncate(nodes as usize);
     plan.setup.disks_kib_per_s.truncate(nodes as usize);
     plan.setup.copy_on_write.retain(|node| *node <= nodes);
     plan.setup.reserves_nothing.retain(|node| *node <= nodes);
@@ -227,10 +230,18 @@ fn durations(plan: &RunPlan) -> Vec<RunPlan> {
     plans
 }
 
+/// The plan without the loss of its leader, or without one of its conditions.
+fn degradations(plan: &RunPlan) -> Vec<RunPlan> {
+    let Degradation { conditions, leader_loss } = &plan.degradation;
+    let fewer = without(conditions, 1).map(|conditions| Degradation::new(conditions, *leader_loss));
+    let simpler = [Degradation::new(conditions.clone(), None)].into_iter().chain(fewer);
+    simpler.map(|degradation| RunPlan { degradation, ..plan.clone() }).collect()
+}
+
 /// Setups with all settings at their defaults, or one of them.
 fn setups(plan: &RunPlan) -> Vec<RunPlan> {
     let usual = NodeSetup::default();
-    let changes: [fn(&mut NodeSetup, &NodeSetup); 24] = [
+    let changes: [fn(&mut NodeSetup, &NodeSetup); 25] = [
         |setup, usual| *setup = usual.clone(),
         |setup, usual| setup.snapshot_every_entries = usual.snapshot_every_entries,
         |setup, usual| setup.keep_entries = usual.keep_entries,
@@ -255,6 +266,7 @@ fn setups(plan: &RunPlan) -> Vec<RunPlan> {
         |setup, usual| setup.repairs = usual.repairs,
         |setup, usual| setup.loses_leader = usual.loses_leader,
         |setup, usual| setup.waits_for_ms = usual.waits_for_ms,
+        |setup, usual| setup.leader_priorities = usual.leader_priorities.clone(),
     ];
     let changed = changes.into_iter().map(|change| {
         let mut plan = plan.clone();

@@ -148,6 +148,17 @@ pub enum OperatorRequest {
     },
 }
 
+/// What a node tells an operator about its cluster.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct HealthReport {
+    pub is_down: bool,
+    /// The names of the members that it calls safe to stop.
+    pub safe_to_stop: Vec<String>,
+    /// Each problem, with its next step.
+    pub findings: Vec<String>,
+}
+
 /// The result of checking a history.
 #[derive(Clone, Debug, Default)]
 pub struct CheckResult {
@@ -280,6 +291,12 @@ pub trait Subject: Clone + Send + Sync + 'static {
 
     /// An orchestrator's liveness and readiness probe; `None` if there is no response. Runs in the node's process.
     fn probe(service: Self::Service) -> impl Future<Output = Option<Health>> + Send + 'static;
+
+    /// An operator's health check; `None` if the subject has none. Runs in the node's process.
+    #[doc(hidden)]
+    fn health_report(_service: Self::Service) -> impl Future<Output = Option<HealthReport>> + Send + 'static {
+        async { None }
+    }
 
     /// Formats a command for a recorded run.
     fn command_in_words(command: &Bytes) -> String {

@@ -9,6 +9,7 @@
 
 mod budgets;
 mod client;
+pub mod degradation;
 mod features;
 mod log;
 mod migration;
@@ -39,7 +40,9 @@ use quorate_sim::hosted::HostedProgram;
 use quorate_sim::launcher::Launcher;
 use quorate_sim::plan::{RunPlan, Workload};
 use quorate_sim::platform::{Machine, SimPlatform, Snapshot, World};
-use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, OperatorRequest, RunLog, Serials, Subject};
+use quorate_sim::subject::{
+    Applied, CheckResult, HealthReport, OpResponse, OpStatus, OperatorRequest, RunLog, Serials, Subject,
+};
 
 use self::features::{Feature, Features};
 use self::migration::{MigrationRun, MigrationSpec, Variant};
@@ -55,6 +58,10 @@ pub fn goals() -> Vec<Goal> {
     let own = [
         ("upgrades from a release that ended during the faults", 35),
         ("upgrades from a release that ended after the faults", PROBE),
+        ("slow quorums that served steadily", 25),
+        ("leaders lost under persistent conditions", 15),
+        ("conditions under which no write can commit", 4),
+        ("transfers that outlasted a higher priority", PROBE),
     ];
     [&model::rules::goals()[..], &own, migration::GOALS, applications::GOALS].concat()
 }
@@ -229,6 +236,10 @@ impl Subject for ServerSubject {
 
     async fn probe(server: Server) -> Option<Health> {
         client::probe(&server).await
+    }
+
+    async fn health_report(server: Server) -> Option<HealthReport> {
+        Some(client::health_report(&server).await)
     }
 
     fn command_in_words(command: &Bytes) -> String {

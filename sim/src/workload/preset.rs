@@ -7,20 +7,25 @@ use quorate_sim::run::Stats;
 
 use super::features::{Feature, Features, name_of};
 use super::migration::{self, Variant};
-use super::{situations, tasks};
+use super::{degradation, situations, tasks};
 use crate::applications::{self, Activities, ProgramSpec};
 use crate::knobs;
 
 /// How many of 1000 seeds of the mixed workload are runs of another preset. A new row changes no earlier share.
-const MIXED_SHARES: &[(Preset, u64)] =
-    &[(Preset::Applications, 80), (Preset::Library, 40), (Preset::Migration, 30), (Preset::Situations, 100)];
+const MIXED_SHARES: &[(Preset, u64)] = &[
+    (Preset::Applications, 80),
+    (Preset::Library, 40),
+    (Preset::Migration, 30),
+    (Preset::Situations, 100),
+    (Preset::Degradation, 50),
+];
 /// The length of a burst in a run with a program, which makes its own load.
 const PROBES_PER_BURST_MAX: u32 = 4;
 
 /// Which features the clients of a seed use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Preset {
-    /// Each seed draws its features. Some seeds run one of the last four presets instead.
+    /// Each seed draws its features. Some seeds run one of the last five presets instead.
     #[default]
     Mixed,
     /// Documents and backups, through the REST API.
@@ -44,6 +49,8 @@ pub enum Preset {
     Migration,
     /// One of a few situations in which rare events coincide, each with its own features and faults.
     Situations,
+    /// Slow or hung disks, distant nodes, broken links and starved processes that persist, with default settings.
+    Degradation,
 }
 
 impl Preset {
@@ -51,6 +58,7 @@ impl Preset {
         use Feature::*;
         match self {
             Self::Mixed | Self::Applications | Self::Library | Self::Migration | Self::Situations => &[],
+            Self::Degradation => &[Rest],
             Self::Rest => &[Rest, Backups],
             Self::Etcd => &[Grpc, Transactions, History, Watches, Leases],
             Self::Services => &[Gateway, History, Locks, Elections, Quota, Members, Maintenance],
@@ -83,6 +91,7 @@ impl Preset {
             Self::Library => "runs of the preset library",
             Self::Migration => "runs of the preset migration",
             Self::Situations => "runs of the preset situations",
+            Self::Degradation => "runs of the preset degradation",
         }
     }
 
@@ -103,7 +112,11 @@ impl Preset {
         {
             return other.draw(seed);
         }
-        let mut plan = if self == Self::Situations { self.draw_situation(seed) } else { self.draw_freely(seed) };
+        let mut plan = match self {
+            Self::Situations => self.draw_situation(seed),
+            Self::Degradation => degradation::draw(seed),
+            _ => self.draw_freely(seed),
+        };
         let program_bytes =
             self.program().map_or(0, |program| (program.state_bytes)(&Activities::draw(program.activities, seed)));
         knobs::adapt(&mut plan, program_bytes);

@@ -3,6 +3,7 @@
 mod backpressure;
 mod core;
 mod crash_states;
+mod degradation;
 mod joining;
 mod methods;
 mod migration;

@@ -64,7 +64,10 @@ pub(super) fn of_node(plan: &RunPlan, number: u32) -> NodeConfig {
     config.api_addrs = vec![format!("n{number}:8080")];
     let heartbeat = plan.setup.heartbeat_ms;
     config.timing = Timing::new(heartbeat, 5 * heartbeat, 10 * heartbeat).expect("the ratios are valid");
-    config.request_timeout = Duration::from_secs(3);
+    // What must work under persistent conditions is promised for the default timeout.
+    if plan.degradation.is_empty() {
+        config.request_timeout = Duration::from_secs(3);
+    }
     config.compaction.snapshot_every_entries = plan.setup.snapshot_every_entries;
     config.compaction.keep_entries = plan.setup.keep_entries;
     if plan.setup.log_kib_max > 0 {

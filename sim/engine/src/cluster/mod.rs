@@ -62,6 +62,8 @@ pub struct SimMember {
     disk: DiskProfile,
     /// The factor by which the disk is slower now.
     slowdown: u64,
+    /// The latency of every sync in milliseconds, while a condition sets it.
+    sync_ms: Option<u64>,
     capacity_bytes: Option<u64>,
     /// Whether the node has detected a full disk and has not recovered yet.
     was_full: bool,
@@ -176,8 +178,8 @@ impl SimCluster {
         let disk_of = |n: u32| {
             let kib_per_s = plan.setup.disks_kib_per_s.get(n as usize - 1).filter(|rate| **rate > 0);
             let flush_ns_per_kib = disk.flush_ns_per_kib + kib_per_s.map_or(0, |rate| 1_000_000_000 / rate);
-            // The disk's speed is scaled down like the state, but a vote has its normal size: if persisting a vote
-            // takes longer than an election timeout, no leader can be elected.
+            // The disk's speed is scaled down like the state, but a vote has its normal size, and would otherwise make
+            // every election take many seconds.
             let cached_bytes = if kib_per_s.is_some() { 16 << 10 } else { 0 };
             DiskProfile { flush_ns_per_kib, cached_bytes, ..disk.clone() }
         };
@@ -213,6 +215,7 @@ impl SimCluster {
                 last_exit: None,
                 disk: disk_of(n),
                 slowdown: 1,
+                sync_ms: None,
                 capacity_bytes: None,
                 was_full: false,
                 moves: 0,
@@ -273,6 +276,12 @@ impl SimCluster {
         self.set_profile(index);
     }
 
+    /// Makes every sync of a disk take almost this long; `None` is its normal latency.
+    pub(crate) fn set_sync_latency(&mut self, index: usize, sync_ms: Option<u64>) {
+        self.members[index].sync_ms = sync_ms;
+        self.set_profile(index);
+    }
+
     /// Sets a disk's capacity; `None` is unlimited.
     pub fn set_capacity(&mut self, index: usize, capacity_bytes: Option<u64>) {
         let member = &mut self.members[index];
@@ -302,8 +311,8 @@ impl SimCluster {
         let profile = DiskProfile {
             op_ns: usual.op_ns * member.slowdown,
             write_ns_per_kib: usual.write_ns_per_kib * member.slowdown,
-            sync_ns_min: usual.sync_ns_min * member.slowdown,
-            sync_ns_max: usual.sync_ns_max * member.slowdown,
+            sync_ns_min: member.sync_ms.map_or(usual.sync_ns_min * member.slowdown, |ms| ms * 980_000),
+            sync_ns_max: member.sync_ms.map_or(usual.sync_ns_max * member.slowdown, |ms| ms * 1_000_000),
             flush_ns_per_kib: usual.flush_ns_per_kib * member.slowdown,
             capacity_bytes: member.capacity_bytes,
             ..usual.clone()

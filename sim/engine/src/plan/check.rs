@@ -41,6 +41,10 @@ impl RunPlan {
         self.setup.check(self.nodes)?;
         self.workload.check()?;
         self.core.check(self.nodes).map_err(|what| field_error("core", what))?;
+        self.degradation.check(self.nodes).map_err(|what| field_error("degradation", what))?;
+        if !self.degradation.is_empty() && self.setup.memory {
+            return Err(field_error("degradation", "an in-memory cluster has no disks, and no leader to restart"));
+        }
         let mut last_ms = 0;
         for (number, fault) in self.faults.iter().enumerate() {
             let field = format!("faults[{number}]");
@@ -70,8 +74,8 @@ impl NodeSetup {
         within("setup.segment_kib", self.segment_kib, 32..=512)?;
         within("setup.cache_bytes", self.cache_bytes as u64, 0..=1 << 30)?;
         within("setup.store_cache_bytes", self.store_cache_bytes as u64, 0..=1 << 30)?;
-        within("setup.heartbeat_ms", self.heartbeat_ms, 50..=300)?;
-        // A heartbeat's response must arrive within three heartbeat intervals.
+        within("setup.heartbeat_ms", self.heartbeat_ms, 40..=300)?;
+        // The rules for faults assume this. A `degradation` can have longer round trips.
         within("setup.latency_us", self.latency_us, 0..=1_000 * self.heartbeat_ms)?;
         within("setup.sync_us_max", self.sync_us_max, 0..=50_000)?;
         within("setup.us_per_kib", self.us_per_kib, 0..=300)?;
@@ -84,6 +88,10 @@ impl NodeSetup {
         }
         for (number, rate) in self.disks_kib_per_s.iter().enumerate().filter(|(_, rate)| **rate > 0) {
             within(&format!("setup.disks_kib_per_s[{number}]"), *rate, 10..=10_000_000)?;
+        }
+        if self.leader_priorities.len() > nodes as usize {
+            let what = format_args!("{} priorities for {nodes} nodes", self.leader_priorities.len());
+            return Err(field_error("setup.leader_priorities", what));
         }
         if self.clocks.len() > nodes as usize {
             return Err(field_error("setup.clocks", format_args!("{} clocks for {nodes} nodes", self.clocks.len())));

@@ -101,7 +101,8 @@ impl RunPlan {
         let is_missing = |fault: &&TimedFault| {
             matches!(fault.kind, FaultSpec::Kill(Victim::Node(_))) && fault.at_ms + fault.for_ms == self.heal_ms
         };
-        let is_fault_free = self.setup == fault_free(&self.setup) && self.core.is_empty();
+        let is_fault_free =
+            self.setup == fault_free(&self.setup) && self.core.is_empty() && self.degradation.is_empty();
         let changes_nothing =
             |kind: &FaultSpec| matches!(kind, FaultSpec::OtherFuture(_) | FaultSpec::Mistake(Mistake::Remove { .. }));
         let faults = self.faults.iter().filter(|fault| !changes_nothing(&fault.kind));

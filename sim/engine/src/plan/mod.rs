@@ -15,6 +15,7 @@ mod choice;
 mod clock;
 mod connection;
 mod core;
+mod degradation;
 mod delayed_responses;
 mod disk;
 mod disk_speed;
@@ -36,6 +37,7 @@ use serde::{Deserialize, Serialize};
 
 pub use clock::Clock;
 pub use core::{Core, PermanentFault};
+pub use degradation::{Condition, Degradation, LeaderLoss, Role};
 pub use disk::{DiskFault, Place, Rot};
 pub use maintenance::Maintenance;
 pub use member::MemberFault;
@@ -81,6 +83,9 @@ pub struct RunPlan {
     /// The nodes that must serve alone before everything heals.
     #[serde(default, skip_serializing_if = "Core::is_empty")]
     pub core: Core,
+    /// The conditions under which the cluster must serve after it has recovered. [`RunPlan::draw`] sets none.
+    #[serde(default, skip_serializing_if = "Degradation::is_empty")]
+    pub degradation: Degradation,
 }
 
 pub(crate) fn is_false(flag: &bool) -> bool {
@@ -160,6 +165,9 @@ pub struct NodeSetup {
     /// The interval of a periodic deadline of the state machine, in milliseconds; 0 for none.
     #[serde(skip_serializing_if = "is_zero")]
     pub waits_for_ms: u64,
+    /// The leader priority of each node, from node 1; 0 for a node that is not listed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub leader_priorities: Vec<i32>,
 }
 
 /// The client workload.
@@ -451,6 +459,7 @@ impl RunPlan {
             workload: Workload::default(),
             faults: Vec::new(),
             core: Core::default(),
+            degradation: Degradation::default(),
         }
     }
 
@@ -485,7 +494,7 @@ impl RunPlan {
     pub fn size(&self) -> String {
         let Workload { clients, bursts_ms, burst_ops, .. } = &self.workload;
         let permanent = self.core.outsiders.iter().filter(|(_, fault)| *fault != PermanentFault::AsItWas).count();
-        let faults = self.faults.len() + permanent;
+        let faults = self.faults.len() + permanent + self.degradation.conditions.len();
         let bursts = bursts_ms.len();
         format!(
             "{faults} faults, {clients} clients, {bursts} bursts of {burst_ops} operations, {} nodes, {} ms",
@@ -552,6 +561,7 @@ impl Default for NodeSetup {
             repairs: false,
             loses_leader: false,
             waits_for_ms: 0,
+            leader_priorities: vec![],
         }
     }
 }

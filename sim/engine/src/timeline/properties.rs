@@ -14,9 +14,10 @@ use quorate_check::revision_order::{
 
 use crate::property::{
     ALIVE, ALL_WRITES_COMPLETE, APPLICATION_INVARIANT, APPLICATION_RECOVERS, COPIES_ARE_REJECTED, CORE_LIVENESS,
-    CORRUPTION_IS_DETECTED, DEADLINES_COME, DELETES_OLD_STORES, FAILED_REMOVAL_INVISIBLE, KEEPS_WHOLE_STORES, LIVENESS,
-    NO_FORCED_SPLIT, NO_INTRUDERS, NO_PANIC, NO_SPONTANEOUS_STOP, ONE_IDENTITY, READINESS, REPLICAS_AGREE,
-    SERVES_WITH_A_QUORUM, STEADY, STOPS_IN_TIME, STOPS_WHEN_DISK_FAILS, STORE_COUNTS_ITS_ROWS, WIPED_STAYS_OUT,
+    CORRUPTION_IS_DETECTED, DEADLINES_COME, DELETES_OLD_STORES, ELECTIONS_ARE_BOUNDED, FAILED_REMOVAL_INVISIBLE,
+    HEALTH_MATCHES_PROGRESS, KEEPS_WHOLE_STORES, LIVENESS, NO_FORCED_SPLIT, NO_INTRUDERS, NO_PANIC,
+    NO_SPONTANEOUS_STOP, ONE_IDENTITY, PRIORITY_IS_FOLLOWED, READINESS, REPLICAS_AGREE, SERVES_WITH_A_QUORUM,
+    SLOW_IS_NOT_DOWN, STEADY, STOPS_IN_TIME, STOPS_WHEN_DISK_FAILS, STORE_COUNTS_ITS_ROWS, WIPED_STAYS_OUT,
 };
 
 /// The description of a property.
@@ -46,7 +47,7 @@ pub(super) fn property(name: &'static str) -> PropertyDoc {
     PROPERTIES.into_iter().find(|property| property.name == name).unwrap_or(other)
 }
 
-const PROPERTIES: [PropertyDoc; 49] = [
+const PROPERTIES: [PropertyDoc; 53] = [
     PropertyDoc {
         name: APPLICATION_INVARIANT,
         demands: "Every condition that the application passes to `Process::ensure` holds.",
@@ -360,6 +361,34 @@ const PROPERTIES: [PropertyDoc; 49] = [
         broken: "A service manager restarts the node repeatedly, which does not help and costs the cluster a member. \
                  Look at what the node mistook for its own fault.",
         source: "the README on /livez",
+    },
+    PropertyDoc {
+        name: SLOW_IS_NOT_DOWN,
+        demands: "While a quorum can sync within 1.5 s and exchange messages within 600 ms, writes and reads succeed \
+                  and the cluster time advances, also after the leader is lost.",
+        broken: "The cluster is down although it could be slow. Look for a timeout that expires before the response \
+                 can arrive, and for an election that begins before the last one can end.",
+        source: "TigerBeetle's VOPR (liveness mode); Huang et al. 2017, “Gray Failure”",
+    },
+    PropertyDoc {
+        name: ELECTIONS_ARE_BOUNDED,
+        demands: "While the conditions do not change, the term rises only a few times.",
+        broken: "Leadership keeps changing. Look at why each campaign or transfer begins.",
+        source: "Raft §5.6 (timing and availability)",
+    },
+    PropertyDoc {
+        name: HEALTH_MATCHES_PROGRESS,
+        demands: "A cluster that cannot commit is down and not ready, and one that serves is neither. The report \
+                  names a slow or hung disk, calls no needed member safe to stop, and advises removing no working one.",
+        broken: "An operator would be misled. Compare the report in the explanation with the conditions.",
+        source: "the manual on health states",
+    },
+    PropertyDoc {
+        name: PRIORITY_IS_FOLLOWED,
+        demands: "A healthy member with the highest priority becomes the leader. After an operator's transfer, the \
+                  chosen member stays the leader for a while.",
+        broken: "Look at what the leader knows about the preferred member, and at its back-off.",
+        source: "the manual on leader priority",
     },
     PropertyDoc {
         name: READINESS,

@@ -21,7 +21,7 @@ use quorate_sim::platform::{SimRuntime, global_now};
 
 pub(super) use self::exchange::CallLog;
 use self::exchange::{Exchange, pause};
-pub(super) use self::rest::probe;
+pub(super) use self::rest::{health_report, probe};
 use super::features::Feature;
 use super::server::Server;
 

@@ -234,6 +234,11 @@ impl Drive {
         self.lock().stall(global_now(), nanos(duration));
     }
 
+    /// Ends a stall now.
+    pub(crate) fn end_stall(&self) {
+        self.lock().end_stall(global_now());
+    }
+
     /// For the next `duration`, adds `longer` to every sync of a file or directory of this class.
     pub fn slow_syncs(&self, class: FileClass, longer: Duration, duration: Duration) {
         self.lock().slow_syncs = Some((class, nanos(longer), global_now() + nanos(duration)));

@@ -13,7 +13,7 @@ mod watch;
 use model::api::{Request, Response};
 use model::call::Outcome;
 
-pub(crate) use self::transport::probe;
+pub(crate) use self::transport::{health_report, probe};
 use super::exchange::Exchange;
 
 /// Whether the protocol can express the request.

@@ -10,6 +10,7 @@ use http_body_util::BodyExt;
 use model::call::Outcome;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use quorate::Health;
+use quorate_sim::subject::HealthReport;
 use serde_json::Value;
 use tower::ServiceExt;
 
@@ -97,4 +98,21 @@ pub(crate) async fn probe(server: &Server) -> Option<Health> {
         Some(if is_ok { Ok(()) } else { Err(String::from_utf8_lossy(&why).into_owned()) })
     };
     Some(Health::new(check("/livez").await?, check("/readyz?exclude=data_corruption").await?))
+}
+
+/// The response of `GET /cluster/health`, which every running node must send.
+pub(crate) async fn health_report(server: &Server) -> HealthReport {
+    let request = Request::get("/cluster/health").body(Body::empty()).expect("the path is valid");
+    let response = server.router.clone().oneshot(request).await.expect("a router is infallible");
+    let body = response.into_body().collect().await.expect("the body is in memory").to_bytes();
+    let json: Value = serde_json::from_slice(&body).expect("the report is JSON");
+    let items = |name: &str| json[name].as_array().unwrap_or_else(|| panic!("no {name} in {json}")).iter();
+    let text = |value: &Value| value.as_str().expect("the field is text").to_owned();
+    let safe = items("members").filter(|member| member["if_stopped"]["safe"] == true);
+    let findings = items("findings").map(|it| format!("{} {}", text(&it["reason"]), text(&it["next_step"])));
+    HealthReport {
+        is_down: json["verdict"] == "down",
+        safe_to_stop: safe.map(|member| text(&member["name"])).collect(),
+        findings: findings.collect(),
+    }
 }

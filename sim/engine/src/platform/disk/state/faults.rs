@@ -368,6 +368,19 @@ impl DiskState {
         self.event(now, "disk stall", "", [duration, 0], &[]);
     }
 
+    pub(in super::super) fn end_stall(&mut self, now: u64) {
+        let rest = self.stalled_until.saturating_sub(now);
+        let sooner = |at: u64| at.saturating_sub(rest).max(at.min(now));
+        for op in self.pending.values_mut() {
+            op.start = sooner(op.start);
+            op.due = sooner(op.due);
+        }
+        if let Some(cut) = &mut self.cut {
+            cut.at = sooner(cut.at);
+        }
+        self.stalled_until -= rest;
+    }
+
     /// Corrupts bytes without the process noticing. Returns the changed offsets.
     pub(in super::super) fn corrupt(
         &mut self,
