@@ -24,6 +24,11 @@ use bytes::{Buf, Bytes};
 use crate::probe;
 use crate::tuning::CLUSTER_TIME;
 
+/// Time that no command has recorded is lost with the leader. A young term has ticks more often than the tick interval,
+/// or leaders that are all replaced within that interval would record none: after this part of its recorded length.
+const UNRECORDED_DIVISOR: u32 = 8;
+const UNRECORDED_MIN: Duration = Duration::from_secs(1);
+
 /// The cluster time at some entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterTime {
@@ -54,10 +59,12 @@ impl ClusterTime {
     }
 
     /// Whether the leader of `term` must propose a tick after `led_ns` nanoseconds: `deadline` has passed, or the log
-    /// has not recorded the time for the tick interval.
+    /// has not recorded the time for too long.
     pub fn is_due(self, deadline: Duration, term: u64, led_ns: u64) -> bool {
         let now = self.after(term, led_ns);
-        now.now() >= deadline || CLUSTER_TIME.tick_interval.is_reached_by(now.now() - self.now())
+        let recorded = Duration::from_nanos(self.now_ns - now.before_ns);
+        let unrecorded_max = CLUSTER_TIME.tick_interval.limit(UNRECORDED_MIN.max(recorded / UNRECORDED_DIVISOR));
+        now.now() >= deadline || now.now() - self.now() >= unrecorded_max
     }
 
     /// The same time in a log whose last applied entry has the term `last`. A restored cluster restarts its terms.
@@ -145,11 +152,24 @@ mod tests {
     /// Otherwise a long lease would never expire in a cluster whose leader restarts periodically.
     #[test]
     fn a_tick_is_due_at_a_deadline_and_periodically_before_it() {
-        let time = ClusterTime::default().after(3, SECOND);
-        let deadline = ms(60_000);
-        assert!(!time.is_due(deadline, 3, 2 * SECOND) && !time.is_due(deadline, 4, 9 * SECOND));
-        assert!(time.is_due(deadline, 3, 11 * SECOND) && time.is_due(deadline, 4, 10 * SECOND));
-        assert!(time.is_due(ms(1_500), 3, 2 * SECOND) && time.is_due(ms(0), 4, 0));
+        let time = ClusterTime::default().after(3, 100 * SECOND);
+        let deadline = ms(600_000);
+        assert!(!time.is_due(deadline, 3, 109 * SECOND) && time.is_due(deadline, 3, 110 * SECOND));
+        assert!(time.is_due(ms(100_500), 3, 101 * SECOND) && time.is_due(ms(0), 4, 0));
+    }
+
+    #[test]
+    fn short_terms_lose_at_most_a_second_or_an_eighth() {
+        for length_ms in [1_500, 7_500, 30_000, 70_000] {
+            let mut time = ClusterTime::default().after(1, 500 * SECOND);
+            for led_ns in (0..=length_ms).map(|led_ms| led_ms * 1_000_000) {
+                if time.is_due(Duration::MAX, 2, led_ns) {
+                    time = time.after(2, led_ns);
+                }
+            }
+            let lost = ms(500_000 + length_ms) - time.now();
+            assert!(lost <= ms(1_000.max(length_ms / 8)), "{lost:?} of {length_ms} ms");
+        }
     }
 
     #[test]

@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 /// Raft's three timings: heartbeat interval, shortest and longest election timeout. [`Timing::new`] checks them.
+///
+/// The timeouts apply between close nodes. A node extends them by the round trips that it measures, and while it syncs
+/// a vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
     heartbeat_ms: u64,
@@ -78,11 +81,8 @@ impl Timing {
         self.heartbeat_ms
     }
 
-    /// How long a leader waits for a heartbeat response, in milliseconds. A round trip between two nodes must take
-    /// less, or the leader concludes that it has lost its quorum.
-    ///
-    /// One heartbeat at a time is in flight to each follower. So a leader's newest response is up to two round trips
-    /// and a heartbeat interval old, and must be younger than the lease.
+    /// How long a response from a close node may take, in milliseconds. Two such round trips and a heartbeat interval
+    /// fit into the longest election timeout.
     pub fn rpc_timeout_ms(&self) -> u64 {
         let lease = self.election_timeout_max_ms;
         (self.election_timeout_min_ms * 5 / 8).min((lease - self.heartbeat_ms) / 2)
@@ -93,8 +93,8 @@ impl Timing {
         self.election_timeout_min_ms
     }
 
-    /// The longest election timeout, in milliseconds. This is also the leader lease: for this long after contact with a
-    /// leader, a voter grants no vote to another node.
+    /// The longest election timeout, in milliseconds. For at least this long after contact with a leader, a voter grants
+    /// no vote to another node.
     pub fn election_timeout_max_ms(&self) -> u64 {
         self.election_timeout_max_ms
     }

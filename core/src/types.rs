@@ -93,6 +93,15 @@ pub struct Vote {
     pub committed: bool,
 }
 
+impl Vote {
+    /// Whether this only adds to the `earlier` vote that its candidate has won. That is knowledge, not a promise: a node
+    /// that forgets it still votes for no other candidate in the term.
+    #[doc(hidden)]
+    pub fn confirms(&self, earlier: Option<Self>) -> bool {
+        self.committed && earlier == Some(Self { committed: false, ..*self })
+    }
+}
+
 impl fmt::Display for Vote {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = if self.committed { "leader" } else { "candidate" };

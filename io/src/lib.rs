@@ -133,9 +133,9 @@ pub use quorate_core::{
 
 pub use node::inspect::{Inspection, inspect};
 pub use node::{
-    Applied, ClusterStatus, DefragmentError, Fence, Health, InitialState, Leadership, LeadershipWatch, MemberError,
-    Metrics, MissingPeer, NewMember, Node, NodeConfig, PeerMetrics, RestoreError, Restored, StartError, StopError,
-    Storage, exit_code, restore, restore_with_layout,
+    Applied, ClusterStatus, DefragmentError, DiskLatency, Fence, Health, InitialState, Leadership, LeadershipWatch,
+    MemberError, Metrics, MissingPeer, NewMember, Node, NodeConfig, PeerMetrics, RestoreError, Restored, StartError,
+    StopError, Storage, exit_code, restore, restore_with_layout,
 };
 pub use platform::security::{PeerMode, PeerToken, TlsFiles};
 pub use raft::config::CompactionConfig;

@@ -1,4 +1,4 @@
-//! A cluster under little or no load: a node's memory does not grow, and an idle node writes nothing to its disk.
+//! A cluster under little or no load: a node's memory does not grow, and an idle node only probes its disk.
 
 use std::alloc::System;
 use std::collections::BTreeMap;
@@ -26,6 +26,7 @@ const NODES: u32 = 3;
 const SETTLED: Duration = Duration::from_secs(60);
 const QUIET: Duration = Duration::from_secs(300);
 const IDLE: Duration = Duration::from_secs(3600);
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const WRITES: u32 = 100;
 /// An entry and its bookkeeping take a few hundred bytes per node; the buffer in which it arrived has 64 KiB.
 const BYTES_PER_WRITE_MAX: usize = 4 << 10;
@@ -97,15 +98,20 @@ fn memory_does_not_grow_under_light_load() {
 }
 
 #[test]
-fn idle_cluster_writes_nothing_to_disk() {
+fn idle_node_only_probes_its_disk() {
     let _serial = SERIAL.lock().unwrap_or_else(PoisonError::into_inner);
     run(1, || async {
         let (machines, _nodes) = cluster(|name| NodeConfig::durable(name, "/data")).await;
-        let written = || -> Vec<u64> { machines.iter().map(|machine| machine.drive().counters().writes).collect() };
-        let before = written();
-        assert!(before.iter().all(|writes| *writes > 0), "a start writes: {before:?}");
+        let observe = |machine: &Machine| (machine.drive().counters(), machine.drive().durable());
+        let before: Vec<_> = machines.iter().map(observe).collect();
         SimRuntime::sleep(IDLE).await;
-        assert_eq!(written(), before);
+        let probes = IDLE.as_secs() / PROBE_INTERVAL.as_secs();
+        for ((before, files_before), (after, files)) in before.into_iter().zip(machines.iter().map(observe)) {
+            assert!(files == files_before, "a probe changes no file");
+            for count in [after.writes - before.writes, after.syncs - before.syncs] {
+                assert!((probes * 99 / 100..=probes + 1).contains(&count), "{count} operations for {probes} probes");
+            }
+        }
         for machine in &machines {
             machine.kill();
         }

@@ -176,6 +176,33 @@ pub struct LeaderAnnouncement {
     pub too_slow: Vec<u64>,
 }
 
+/// The fields that a member appends to its [`Announcement`] message. An older version sends none of them.
+#[doc(hidden)]
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct MemberAnnouncement {
+    /// The recent latency of a sync of its log, in microseconds; absent in memory.
+    #[prost(uint64, optional, tag = "40")]
+    pub sync_us: Option<u64>,
+    /// How long its sync in flight has waited, in microseconds.
+    #[prost(uint64, tag = "41")]
+    pub sync_wait_us: u64,
+    /// Whether that is too long for a write to succeed.
+    #[prost(bool, tag = "42")]
+    pub is_disk_stalled: bool,
+    /// The latency within which it and a quorum that it reaches can sync, in microseconds; `u64::MAX` without a quorum.
+    #[prost(uint64, tag = "43")]
+    pub leading_latency_us: u64,
+    /// For at least this long after contact with a leader it votes for no other node, in milliseconds.
+    #[prost(uint64, optional, tag = "44")]
+    pub promise_ms: Option<u64>,
+    /// Its leader priority.
+    #[prost(sint32, tag = "45")]
+    pub leader_priority: i32,
+    /// The last term whose leader an operator has chosen through this member; 0 for none.
+    #[prost(uint64, tag = "46")]
+    pub chosen_term: u64,
+}
+
 /// The [`Digest`](crate::Digest) of a replica at one entry.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct DigestAt {

@@ -18,7 +18,7 @@
 //! A segment is preallocated, its header is written, and the file and then the directory are synced before the first
 //! batch. An obsolete segment may be recycled: it is cleared, gets its header, is synced, and only then is renamed. A
 //! synced block with non-zero content is never changed. Occasionally a batch is written together with zeros for the
-//! following batches, which makes their syncs cheaper.
+//! following batches, which makes their syncs cheaper. An idle log rewrites one block of those zeros to probe its disk.
 //!
 //! # Segment header (little endian)
 //!

@@ -143,6 +143,7 @@ pub struct LogWriter {
     prev_crc: u32,
     sealed: bool,
     seal_wanted: bool,
+    probe_wanted: bool,
     in_flight: bool,
 }
 
@@ -182,6 +183,7 @@ impl LogWriter {
             prev_crc: resume.prev_crc,
             sealed: true,
             seal_wanted: false,
+            probe_wanted: false,
             in_flight: true,
         };
         writer.rotate(0, &mut steps);
@@ -218,6 +220,11 @@ impl LogWriter {
         self.seal_wanted = true;
     }
 
+    /// Requests a flush even if there is nothing to write, to learn whether the disk works. It changes no content.
+    pub fn push_probe(&mut self) {
+        self.probe_wanted = true;
+    }
+
     /// The next flush; `None` if there is nothing to do, or a flush is in flight.
     pub fn next_batch(&mut self) -> Option<Flush> {
         if self.in_flight {
@@ -226,13 +233,15 @@ impl LogWriter {
         let mut steps = Vec::new();
         let mut placed = Vec::new();
         let wants_seal = std::mem::take(&mut self.seal_wanted) && !self.sealed;
-        if self.queue.is_empty() {
-            if !wants_seal {
-                return None;
-            }
-            self.seal(&mut steps);
-        } else {
+        let wants_probe = std::mem::take(&mut self.probe_wanted);
+        if !self.queue.is_empty() {
             self.write_data(&mut steps, &mut placed);
+        } else if wants_seal {
+            self.seal(&mut steps);
+        } else if wants_probe {
+            self.probe(&mut steps);
+        } else {
+            return None;
         }
         self.assert_invariants();
         self.in_flight = true;
@@ -271,7 +280,7 @@ impl LogWriter {
                 let crc = record::checksum(&buf[start..]);
                 entries.push((self.flushed + 1, entry.log_id, start as u64, len, crc));
             }
-            has_vote |= matches!(next, Record::Vote(_));
+            has_vote |= matches!(next, Record::Vote(vote) if !vote.confirms(after.vote));
             apply_record(&mut after, next);
             self.queue.pop_front();
             self.flushed += 1;
@@ -352,6 +361,16 @@ impl LogWriter {
     fn seal(&mut self, steps: &mut Vec<WriteStep>) {
         self.write_batch(BatchKind::Seal, vec![0; BATCH_HEADER_BYTES], steps);
         self.sealed = true;
+    }
+
+    /// Writes zeros over the zeros after the last batch, because the sync of an unchanged file may not reach the device.
+    /// On a full disk that write could need space.
+    fn probe(&self, steps: &mut Vec<WriteStep>) {
+        let segment = self.segment;
+        if self.zeroes_ahead && self.offset + BLOCK_BYTES <= self.segment_len {
+            steps.push(WriteStep::Write { segment, offset: self.offset, bytes: vec![0; BLOCK_BYTES as usize] });
+        }
+        steps.push(WriteStep::Sync { segment });
     }
 
     fn write_batch(&mut self, kind: BatchKind, buf: Vec<u8>, steps: &mut Vec<WriteStep>) {

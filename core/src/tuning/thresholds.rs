@@ -39,8 +39,8 @@ crate::tuning! {
 
     /// The cluster time.
     pub const CLUSTER_TIME: ClusterTimeTuning = "cluster_time" {
-        /// Time that no command has recorded is lost with the leader. While a deadline is pending, a tick after this
-        /// interval bounds the loss.
+        /// Time that no command has recorded is lost with the leader. While a deadline is pending, a tick after at most
+        /// this interval bounds the loss.
         tick_interval: Duration = secs(10), drawn secs(1)..=secs(4);
     }
 

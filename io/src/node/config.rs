@@ -120,6 +120,10 @@ pub struct NodeConfig {
     pub force_new_cluster: bool,
     /// Heartbeats and elections.
     pub timing: Timing,
+    /// A leader hands over to a voter with a higher priority, once that has been healthy and caught up for 10 s. Votes
+    /// do not depend on it. After [`transfer_leadership`](crate::Node::transfer_leadership), the new leader ignores
+    /// priorities for 10 minutes. Default 0.
+    pub leader_priority: i32,
     /// How long a write or a linearizable read may take, including forwarding and elections.
     pub request_timeout: Duration,
     /// The maximum size of a command, in bytes. A larger command is rejected.
@@ -191,6 +195,7 @@ impl NodeConfig {
             join: Vec::new(),
             force_new_cluster: false,
             timing: Timing::default(),
+            leader_priority: 0,
             request_timeout: Duration::from_secs(5),
             command_bytes_max: 4 << 20,
             writes_in_flight_max: 8192,

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use quorate_core::bootstrap::{Announcement, CopyAnnouncement, DataCopy};
 use quorate_core::wire::{LeaderHint, MemberAction, MemberRequest, Reason, RejectCode, Request, Response, WriteError};
 use quorate_core::{ClusterId, LogId, Member, NodeId};
 
+use super::pauses::PauseMeter;
 use super::{NodeConfig, StartError, StopError, Storage};
 use crate::disk::jobs::Jobs;
 use crate::platform::{AsyncRuntime, DynDisk, DynLock, DynPlatform, Runtime, Select2, WatchReceiver};
@@ -23,6 +25,9 @@ use crate::transport::{CallError, CertBindings, NodeNames, PeerClient, PeerServe
 
 /// The error text for a response whose type does not match the request.
 pub(crate) const UNEXPECTED_RESPONSE: &str = "a response of the wrong type";
+
+/// A follower's read takes this many round trips: to the leader, the heartbeat in flight, and the next one.
+const TIMEOUT_ROUND_TRIPS: u32 = 3;
 
 /// The base layer of a node. It refers to no other component.
 pub(crate) struct NodeContext {
@@ -37,6 +42,9 @@ pub(crate) struct NodeContext {
     pub(crate) transport: PeerClient,
     /// Receives requests from other nodes.
     pub(crate) server: Mutex<Option<PeerServer>>,
+    /// See [`round_trip`](Self::round_trip). In microseconds.
+    pub(crate) round_trip_us: AtomicU64,
+    pub(crate) pauses: PauseMeter,
 }
 
 /// A node's handles to its data directory, besides the log and the store. Empty in memory mode.
@@ -77,9 +85,18 @@ impl NodeContext {
         Duration::from_millis(self.config.timing.heartbeat_ms())
     }
 
-    /// The upper bound of the randomized election timeout.
+    /// The longest round trip to a voter that has responded to its last ping.
+    pub(crate) fn round_trip(&self) -> Duration {
+        Duration::from_micros(self.round_trip_us.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_round_trip(&self, round_trip: Duration) {
+        self.round_trip_us.store(micros(round_trip), Ordering::Relaxed);
+    }
+
+    /// How long a working leader may be silent: the longest configured election timeout, extended for distant voters.
     pub(crate) fn election_timeout(&self) -> Duration {
-        Duration::from_millis(self.config.timing.election_timeout_max_ms())
+        Duration::from_millis(self.config.timing.election_timeout_max_ms()) + self.round_trip() * TIMEOUT_ROUND_TRIPS
     }
 
     /// Rejects a request from a peer in `cluster`, unless this node is a member of the same cluster.
@@ -204,6 +221,11 @@ impl NodeContext {
             Err(_) => Err(Reason::Timeout),
         }
     }
+}
+
+/// Saturates.
+pub(crate) fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
 pub(crate) fn not_ready(why: &str) -> WriteError {

@@ -16,20 +16,41 @@ use crate::tuning::node::LEADERSHIP;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl NodeInner {
-    /// Transfers leadership while the disk is stalled. A leader needs no disk to send heartbeats or to commit what
-    /// followers write, so it would lead forever, and reject all writes once too many wait for its disk.
+    /// Probes an idle disk, and transfers leadership while another voter could commit much faster. Heartbeats need no
+    /// disk, so a leader would otherwise lead forever: with a hung disk of its own, until too many writes wait for it,
+    /// or with a hung disk in the only quorum that it reaches.
     pub(crate) async fn watch_disk_stall(&self) {
-        let mut first = None;
+        let mut was_stalled = false;
         let mut polls = 0;
         loop {
             Runtime::sleep(POLL_INTERVAL).await;
-            let before = std::mem::replace(&mut first, self.ctx.log.first_unflushed());
-            polls = if first.is_some() && first == before { polls + 1 } else { 0 };
+            self.ctx.log.probe_if_idle(POLL_INTERVAL);
+            was_stalled = self.log_stall(was_stalled);
+            let latency = self.ctx.leader_term().and_then(|_| self.tracker.leading_latency());
+            let Some(latency) = latency.filter(|it| LEADERSHIP.sync_latency_max.is_exceeded_by(*it)) else {
+                polls = 0;
+                continue;
+            };
+            polls += 1;
             if LEADERSHIP.stall_polls.is_reached_by(polls) && !self.life.is_stopping() {
-                tracing::warn!(seconds = polls, "the disk of this node hangs: an entry of the log waits to be written");
-                self.leaders.step_down().await;
+                // The margin keeps voters with similar disks from passing the leadership around.
+                self.leaders.step_down(|peer| peer.leading_latency < latency / 2).await;
             }
         }
+    }
+
+    /// Returns whether this node's disk is stalled, and logs a change.
+    fn log_stall(&self, was_stalled: bool) -> bool {
+        let stalled = self.tracker.own_disk().filter(|disk| disk.is_stalled);
+        match stalled {
+            Some(disk) if !was_stalled => {
+                let seconds = disk.expected().as_secs();
+                tracing::warn!(seconds, "the disk of this node hangs: a sync of the log outlasts the request timeout");
+            }
+            None if was_stalled => tracing::info!("the disk of this node no longer hangs"),
+            _ => {}
+        }
+        stalled.is_some()
     }
 
     /// Stops the node when its directory is deleted or replaced: the open files can still be written and synced, but a
@@ -100,7 +121,7 @@ impl NodeInner {
             }
             if !self.life.is_stopping() {
                 // First, because a full disk may also stall.
-                self.leaders.step_down().await;
+                self.leaders.step_down(|_| true).await;
             }
             self.compaction.purge_for_space().await;
             self.ctx.log.release_spares();

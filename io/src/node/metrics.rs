@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use quorate_core::{LogId, NodeId};
 
-use super::Node;
+use super::{DiskLatency, Node};
 use crate::platform::Platform;
 use crate::raft::consensus::RaftProgress;
 use crate::sync::timings::Timings;
@@ -37,6 +38,10 @@ pub struct Metrics {
     pub log_unflushed_bytes: u64,
     /// The latency of writing and syncing a log batch. Empty in memory mode.
     pub log_flushes: Timings,
+    /// How fast the log is synced at present; `None` in memory mode.
+    pub disk: Option<DiskLatency>,
+    /// The longest time in the last 10 s for which a timer was late, because the process got no CPU time.
+    pub longest_pause: Duration,
     /// The file size of the durable state; 0 in memory mode.
     pub store_file_bytes: u64,
     /// Bytes of keys and values that are applied but not yet in the durable state.
@@ -65,6 +70,12 @@ pub struct PeerMetrics {
     pub snapshots_sent: u64,
     /// Ping round-trip times, about one per second.
     pub round_trips: Timings,
+    /// The round-trip time of the last ping; `None` if it failed.
+    pub last_round_trip: Option<Duration>,
+    /// The time since the last response to a ping, or else since this node started.
+    pub silent_for: Duration,
+    /// The peer's [`Metrics::disk`] in that response. Also `None` if its version reports none.
+    pub disk: Option<DiskLatency>,
     /// The last entry known to be replicated to the peer; `None` unless this node leads.
     pub matched_index: Option<u64>,
 }
@@ -100,6 +111,8 @@ impl<P: Platform> Node<P> {
             log_bytes: log.bytes() as u64,
             log_unflushed_bytes: log.unflushed_bytes() as u64,
             log_flushes: log.flushes(),
+            disk: self.inner.tracker.own_disk(),
+            longest_pause: self.inner.ctx.pauses.longest(),
             store_file_bytes: store.file_bytes(),
             store_dirty_bytes: store.dirty_bytes(),
             applies: store.metrics().applies.timings(),
@@ -111,7 +124,13 @@ impl<P: Platform> Node<P> {
 
     fn peer_metrics(&self, peer: NodeId, progress: &RaftProgress) -> PeerMetrics {
         let traffic = self.inner.ctx.identity.traffic().of(peer);
+        let tracker = &self.inner.tracker;
+        let pinged = tracker.members().get(&peer).map(|state| (state.round_trip, state.responded_at, state.disk));
+        let (last_round_trip, responded_at, disk) = pinged.unwrap_or_default();
         PeerMetrics {
+            last_round_trip,
+            silent_for: tracker.uptime().saturating_sub(responded_at),
+            disk,
             sent_bytes: traffic.sent_bytes.load(Relaxed),
             received_bytes: traffic.received_bytes.load(Relaxed),
             failures: traffic.failures.load(Relaxed),

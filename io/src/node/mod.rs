@@ -34,6 +34,7 @@ mod lifecycle;
 mod members;
 mod metrics;
 mod on_tokio;
+mod pauses;
 mod peer_handler;
 mod peers;
 mod reads;
@@ -73,7 +74,7 @@ pub use on_tokio::{restore, restore_with_layout};
 pub use reads::Applied;
 pub(crate) use start::directory::RESTORE_MARKER;
 pub use status::{ClusterStatus, Health, Leadership, LeadershipWatch};
-pub use tracker::MissingPeer;
+pub use tracker::{DiskLatency, MissingPeer};
 pub use writes::{SlowForwarded, Stopwatch, WriteTimes};
 
 use crate::platform::{DynPlatform, Platform};

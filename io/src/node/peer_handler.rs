@@ -79,7 +79,7 @@ impl PeerHandler {
     }
 
     async fn vote(&self, from: &PeerIdentity, request: VoteRequest, pre: bool) -> Result<Response, WriteError> {
-        let consensus = self.consensus_for(from, &request.vote)?;
+        self.consensus_for(from, &request.vote)?;
         if !pre {
             // A candidate persists its own vote before it requests others.
             let promises = Promises { term: request.vote.term, ..Promises::default() };
@@ -92,7 +92,12 @@ impl PeerHandler {
         if request.leadership_transfer {
             self.node.leaders.record_change_cause(LeaderChangeCause::TakenOver);
         }
-        consensus.vote(request, pre).await.map(Response::Vote)
+        self.node.leaders.vote(request, pre).await.map(Response::Vote)
+    }
+
+    /// Must precede every request of a leader that consensus acknowledges.
+    fn promise_to(&self, leader: &Vote) -> Result<(), WriteError> {
+        if self.node.leaders.promise_to(leader) { Ok(()) } else { Err(not_ready("it is voting for a later leader")) }
     }
 
     async fn append_one(&self, from: &PeerIdentity, mut request: AppendRequest) -> Result<Response, WriteError> {
@@ -102,6 +107,7 @@ impl PeerHandler {
             return Ok(Response::Append(AppendResponse::DiskFull));
         }
         let vote = request.vote;
+        self.promise_to(&vote)?;
         self.node.leaders.record_append(&vote);
         let response = consensus.append(request).await?;
         if !matches!(response, AppendResponse::HigherVote(_)) {
@@ -242,7 +248,7 @@ impl PeerService for PeerHandler {
             if !is_accepted && cluster != ClusterId::NONE {
                 tracing::warn!(peer = %peer.node_id, member, speaks_for_itself, "append rejected");
             }
-            ready(is_accepted)
+            ready(is_accepted && node.leaders.promise_to(&request.vote))
         });
         let responses = self.node.ctx.consensus.append_all(requests.boxed());
         let last = once(async move { rejected.load(Ordering::Acquire) }).filter(|rejected| ready(*rejected));
@@ -262,6 +268,7 @@ impl PeerService for PeerHandler {
             return Err(WriteError::NotApplied(Reason::DiskFull(self.node.space.full_member_names())));
         }
         self.node.peers.check_log_matches(&vote, meta.last_log_id).map_err(invalid)?;
+        self.promise_to(&vote)?;
         let last = meta.last_log_id;
         let log = &self.node.ctx.log;
         // The snapshot may be installed already, with the response lost. Reinstalling it would make consensus forget

@@ -31,6 +31,8 @@ pub struct ClusterStatus {
     pub nodes: Vec<MemberStatus>,
     /// The members whose disks are known to be full.
     pub disk_full: BTreeSet<NodeId>,
+    /// The members that respond, and whose disks are [stalled](crate::DiskLatency::is_stalled).
+    pub disk_stalled: BTreeSet<NodeId>,
     /// The members that, according to the leader, cannot keep up with the write rate because of a slow network or disk.
     /// They lag, and receive snapshots.
     pub too_slow: BTreeSet<NodeId>,
@@ -150,6 +152,7 @@ impl<P: Platform> Node<P> {
             leader: progress.leader(),
             nodes: classify(&membership, progress.leader(), &observed),
             disk_full: members_only(inner.space.full_members()).collect(),
+            disk_stalled: members_only(inner.tracker.stalled_members().into_iter().collect()).collect(),
         }
     }
 
@@ -157,6 +160,18 @@ impl<P: Platform> Node<P> {
     #[doc(hidden)]
     pub fn is_in_wrong_cluster(&self) -> bool {
         self.inner.cluster.is_in_wrong_cluster.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
+    /// The part of readiness that concerns disks: fails if this node's disk is stalled, or too many others are.
+    #[doc(hidden)]
+    pub fn check_disks(&self) -> Result<(), String> {
+        let tracker = &self.inner.tracker;
+        match tracker.own_disk().filter(|disk| disk.is_stalled) {
+            Some(disk) => {
+                Err(format!("the disk of this node is stalled: a sync takes {} s", disk.expected().as_secs()))
+            }
+            None => tracker.check_quorum_of_disks(),
+        }
     }
 
     /// The latest membership in this node's log. A [view's](crate::View::membership) may be older.
@@ -193,6 +208,9 @@ impl<P: Platform> Node<P> {
 
     /// Whether the node is live, and whether it is ready to serve. A node with a full disk is ready as long as it has
     /// missed no write: it serves reads, and the leader decides whether there is space for each write.
+    ///
+    /// A node with a slow disk is ready. It is not while its disk is [stalled](crate::DiskLatency::is_stalled), or so
+    /// many others are that no write can commit.
     ///
     /// While one command takes longer than the [request timeout](crate::NodeConfig::request_timeout), the node is not
     /// ready. After twelve times that, it is not live.
@@ -275,6 +293,8 @@ impl<P: Platform> Node<P> {
         fail_if(tracker.has_diverged(), why)?;
         cluster.fenced_reason().map_or(Ok(()), Err)?;
         peers.check_majority_cluster()?;
+        // First, because stalled disks also prevent an election.
+        self.check_disks()?;
         leaders.check_leader()?;
         // There is no leader during an election; requests wait for the result.
         match self.leadership().current().leader {

@@ -22,7 +22,8 @@ impl NodeInner {
         }
         self.run(|node| async move { node.members.watch_members().await });
         self.run(|node| async move { node.members.reconcile().await });
-        self.run(|node| async move { node.leaders.control_campaigning(quiet).await });
+        self.run(|node| async move { node.leaders.run_election_timer(quiet).await });
+        self.run(|node| async move { node.leaders.follow_priorities().await });
         self.run(|node| async move { node.watch_disk_stall().await });
         self.run(|node| async move { node.watch_directory().await });
         if self.ctx.dir.reserve.is_some() {

@@ -31,38 +31,42 @@ const CHANNEL_MAX: u64 = 1 << 28;
 /// openraft's default for the time that a removed leader keeps leading.
 const STEP_DOWN_MS_MIN: u64 = 150;
 
+/// openraft's leader lease cannot change at run time, and a leader accepts no writes once its newest acknowledgement is
+/// older. That can be two round trips old, so this covers the longest one that a ping measures.
+const LEASE_MS_MIN: u64 = 3_000;
+
 /// How long a removed leader keeps leading. Its tasks notice the removal within a heartbeat interval.
 pub(crate) fn step_down_ms(timing: &Timing) -> u64 {
     STEP_DOWN_MS_MIN.max(2 * timing.heartbeat_ms())
 }
 
-/// openraft's configuration for node `id`. `quiet` starts it without campaigning.
+/// openraft's configuration for node `id`.
 ///
 /// # Errors
 /// openraft rejects the settings, which [`Timing`] should have prevented.
-pub fn raft_config(id: NodeId, timing: &Timing, compaction: &CompactionConfig, quiet: bool) -> Result<Config, String> {
+pub fn raft_config(id: NodeId, timing: &Timing, compaction: &CompactionConfig) -> Result<Config, String> {
     let jitter = compaction.snapshot_every_entries / 16 * (id.0 % 9);
-    let lease = timing.election_timeout_max_ms();
     let config = Config {
         cluster_name: "quorate".to_owned(),
-        // openraft uses its heartbeat interval as the timeout of a heartbeat, which a round trip may exceed. This value
-        // is therefore the response timeout, and the node triggers all heartbeats itself: see `send_heartbeats`.
+        // The node triggers all heartbeats, and sets their timeout. This is only how long a removed leader waits for
+        // its transfer.
         heartbeat_interval: timing.rpc_timeout_ms(),
         enable_tick: false,
+        // The node decides when to campaign and when a voter is free to vote, by timeouts that adapt to the latency:
+        // see `node/leadership`. openraft's timer only ends a transfer that nobody has completed.
+        enable_elect: false,
         election_timeout_min: timing.election_timeout_min_ms(),
-        election_timeout_max: lease,
+        election_timeout_max: timing.election_timeout_max_ms().max(LEASE_MS_MIN),
         // A restarted leader would campaign at once, without a pre-vote, and before its peers have accepted its disk.
         enable_leader_restore: Some(false),
         // Otherwise a partitioned node returns with a high term and deposes a working leader.
         enable_pre_vote: Some(true),
-        // Otherwise a leader that can send but not receive keeps its followers forever (CheckQuorum).
-        quorum_loss_probe_interval: Some(2 * lease),
+        // Its silence would last two leases. The node does CheckQuorum itself: see `node/leadership/heartbeats.rs`.
+        quorum_loss_probe_interval: None,
         // With openraft's delay, the successor's tasks could begin before those of a removed leader have ended.
         removed_leader_step_down: StepDownPolicy::After(step_down_ms(timing)),
         // A follower that lost its log must rejoin with a new identity.
         allow_log_reversion: Some(false),
-        // A restarted node may have acknowledged a leader lease, and campaigns only after it has expired.
-        enable_elect: !quiet,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(compaction.snapshot_every_entries.saturating_add(jitter)),
         // openraft would purge entries that the receiver of a snapshot needs next, and then send another snapshot,
         // repeatedly. So the node purges the log itself: see `node/disk/compaction.rs`.
@@ -85,17 +89,16 @@ mod tests {
     #[test]
     fn unsafe_openraft_defaults_are_overridden() {
         let timing = Timing::default();
-        let config = raft_config(NodeId(7), &timing, &CompactionConfig::default(), true).expect("valid");
+        let config = raft_config(NodeId(7), &timing, &CompactionConfig::default()).expect("valid");
         assert_eq!(config.enable_leader_restore, Some(false));
         assert_eq!(config.enable_pre_vote, Some(true));
         let slow = Timing::new(500, 2_500, 5_000).expect("valid");
-        let slow = raft_config(NodeId(7), &slow, &CompactionConfig::default(), true).expect("valid");
+        let slow = raft_config(NodeId(7), &slow, &CompactionConfig::default()).expect("valid");
         assert_eq!(slow.removed_leader_step_down, StepDownPolicy::After(1_000));
         assert_eq!(config.allow_log_reversion, Some(false));
-        assert_eq!(config.quorum_loss_probe_interval, Some(2 * timing.election_timeout_max_ms()));
+        assert_eq!((config.election_timeout_max, slow.election_timeout_max), (3_000, 5_000));
         assert_eq!((config.enable_relaxed_read, config.enable_local_lease_read), (None, None));
-        assert!(!config.enable_elect, "a node with history starts quiet");
-        assert!(raft_config(NodeId(7), &timing, &CompactionConfig::default(), false).expect("valid").enable_elect);
+        assert!(!config.enable_elect, "a restarted node must not campaign while it may have promised not to");
         assert_eq!(config.max_in_snapshot_log_to_keep, u64::MAX);
         assert!(config.state_machine_channel_size >= Some(1 << 20));
     }
@@ -104,7 +107,7 @@ mod tests {
     fn every_valid_timing_is_valid_for_openraft() {
         for (heartbeat, min, max) in [(1, 3, 5), (50, 150, 300), (100, 1000, 2000), (10_000, 30_000, 45_000)] {
             let timing = Timing::new(heartbeat, min, max).expect("valid");
-            raft_config(NodeId(7), &timing, &CompactionConfig::default(), false).expect("openraft accepts it");
+            raft_config(NodeId(7), &timing, &CompactionConfig::default()).expect("openraft accepts it");
         }
     }
 }

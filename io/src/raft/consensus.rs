@@ -166,14 +166,23 @@ impl Consensus {
         }
     }
 
-    /// Starts an election now.
+    /// Starts an election now, with a pre-vote. Does nothing within openraft's lease for the current leader.
     pub(crate) async fn campaign(&self) {
         if let Err(error) = self.raft.trigger().elect(true).await {
             tracing::debug!(%error, "no election");
         }
     }
 
-    /// Sets whether this node campaigns after an election timeout.
+    /// Ends openraft's lease for the leader of `vote`, for the rest of its term.
+    pub(crate) async fn release_lease(&self, vote: &Vote) {
+        // A transfer to the same leader has no other effect.
+        let request = TransferLeaderRequest::new(vote_to(vote), vote.node, None);
+        if let Err(error) = self.raft.handle_transfer_leader(request).await {
+            tracing::debug!(%error, "the lease stays");
+        }
+    }
+
+    /// Sets whether openraft campaigns by its own timer.
     pub(crate) fn enable_elections(&self, enabled: bool) {
         self.raft.runtime_config().elect(enabled);
     }

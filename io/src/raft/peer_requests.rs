@@ -20,24 +20,26 @@ use super::types::{Types, entry_to, log_id_from, log_id_to, raft, stored_members
 use crate::snapshot::SnapshotData;
 
 impl Consensus {
-    /// Handles a vote or pre-vote request.
-    pub(crate) async fn vote(&self, request: VoteRequest, pre: bool) -> Result<VoteResponse, WriteError> {
-        // openraft overrides a lease only for a transfer by the leader that holds it. The request does not name that
-        // leader, but its term does: a successor campaigns in the next one.
-        let own = self.soft_state().vote;
-        let is_successor = request.leadership_transfer && own.term.checked_add(1) == Some(request.vote.term);
-        let request = RaftVoteRequest {
+    /// Handles a vote or pre-vote request. openraft's lease does not count while this node's vote is `released`.
+    pub(crate) async fn vote(
+        &self,
+        request: VoteRequest,
+        pre: bool,
+        released: Option<Vote>,
+    ) -> Result<VoteResponse, WriteError> {
+        let rpc = RaftVoteRequest {
             vote: vote_to(&request.vote),
             last_log_id: request.last_log_id.map(log_id_to),
-            leadership_transfer_from: is_successor.then(|| vote_to(&own)),
+            // openraft overrides a lease only for a transfer by the leader that holds it.
+            leadership_transfer_from: released.as_ref().map(vote_to),
         };
-        let response = if pre { self.raft().pre_vote(request).await } else { self.raft().vote(request).await };
+        let response = if pre { self.raft().pre_vote(rpc).await } else { self.raft().vote(rpc).await };
         let response = response.map_err(stopped_error)?;
-        Ok(VoteResponse {
-            vote: vote_from(&response.vote),
-            granted: response.vote_granted,
-            last_log_id: response.last_log_id.as_ref().map(log_id_from),
-        })
+        let vote = vote_from(&response.vote);
+        let last_log_id = response.last_log_id.as_ref().map(log_id_from);
+        // openraft never overrides it for a pre-vote. That is only a forecast, so the vote's other conditions suffice.
+        let would_grant = released == Some(vote) && request.vote.term > vote.term && request.last_log_id >= last_log_id;
+        Ok(VoteResponse { vote, granted: response.vote_granted || (pre && would_grant), last_log_id })
     }
 
     /// Handles an append or a heartbeat.

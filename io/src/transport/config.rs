@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// The limits and timeouts of the peer transport and of Raft's RPCs. The defaults suit a local network.
+/// The limits and timeouts of the peer transport and of Raft's RPCs. The defaults allow for round trips of 600 ms.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransportConfig {
     /// The connect timeout for one address, in milliseconds. Default 1000.
@@ -41,8 +41,8 @@ pub struct TransportConfig {
     pub handshakes_max: usize,
     /// How many inbound connections may be open. Default 1024.
     pub connections_max: usize,
-    /// How long an append stream waits for its oldest response, including the peer's log sync, in milliseconds.
-    /// Replaces openraft's TTL, which is the heartbeat interval. Default 2000.
+    /// How long an append, a heartbeat or a vote request waits for its response, including several syncs of the peer's
+    /// log, in milliseconds. A dead peer is detected sooner, by its silence. Default 15 000.
     pub append_idle_ms: u64,
     /// The idle timeout of a snapshot transfer, in milliseconds. A receiver sends a keepalive every
     /// [`ping_ms`](Self::ping_ms), so a slow disk or a large snapshot causes no timeout. Default 10 000.
@@ -74,7 +74,7 @@ impl Default for TransportConfig {
             requests_max: 8192,
             handshakes_max: 64,
             connections_max: 1024,
-            append_idle_ms: 2000,
+            append_idle_ms: 15_000,
             snapshot_silence_ms: 10_000,
             chunks_max: 4,
             retry_min_ms: 50,

@@ -70,10 +70,22 @@ quorate_core::tuning! {
         failover_stagger_heartbeats: u32 = 2, drawn 1..=4;
         /// How long a leader that stops or steps down waits for another node to take over.
         transfer_timeout: Duration = secs(1), drawn ms(300)..=ms(800);
-        /// A leader steps down if an entry is still unflushed after this many polls of its disk.
-        stall_polls: u32 = 3, drawn 1..=2;
+        /// A leader looks for a successor if a sync takes longer than this on its own disk, or in its quorum.
+        sync_latency_max: Duration = secs(2), drawn ms(500)..=ms(1_800);
+        /// In how many consecutive polls that must be so.
+        stall_polls: u32 = 2, drawn 1..=3;
         /// A leader steps down after this many rounds of pings in which most voters could not connect to it.
         unreachable_rounds: u32 = 3, drawn 1..=2;
+    }
+
+    /// Handovers to a voter with a higher leader priority.
+    pub(crate) const PRIORITY: PriorityTuning = "priority" {
+        /// How long that voter must have been healthy. It doubles after each handover.
+        healthy_for: Duration = secs(10), drawn secs(2)..=secs(5);
+        /// The limit of that back-off. It ends after twice this time without a handover.
+        backoff_max: Duration = secs(300), drawn secs(5)..=secs(20);
+        /// How long a leader that an operator has chosen ignores priorities.
+        operator_hold: Duration = secs(600), drawn secs(17)..=secs(20);
     }
 
     /// Membership changes.

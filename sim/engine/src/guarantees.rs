@@ -52,8 +52,9 @@ pub(crate) fn check_time<S: Subject>(
     let mut writes: Vec<(u64, Write)> = written.iter().filter_map(write).collect();
     writes.sort_unstable_by_key(|(index, _)| *index);
     let writes: Vec<Write> = writes.into_iter().map(|(_, write)| write).collect();
-    // A forward step counts for at most the time that a leader stays confirmed: ten heartbeats.
-    let lasts_ms = 10 * plan.setup.heartbeat_ms;
+    // A forward step counts for at most the time that a leader stays confirmed: ten heartbeats and three round trips.
+    // A ping that is in flight during the step measures up to its timeout of a second.
+    let lasts_ms = 10 * plan.setup.heartbeat_ms + 3 * 1_000;
     // Of clocks that step together, only the leader's counts.
     let mut ahead: BTreeMap<u64, u64> = BTreeMap::new();
     for fault in &plan.faults {

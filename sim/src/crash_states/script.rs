@@ -225,11 +225,15 @@ impl ScriptDriver {
         };
         let storage = self.storage()?.clone();
         let pushed: Vec<Record> = records.iter().cloned().chain(entries.iter().cloned().map(Record::Entry)).collect();
+        let last_vote = self.model.log().vote;
         let done = Some(ScriptMark::Acknowledged(self.push(pushed)));
         let task: PendingStep = match records.into_iter().next() {
             None => (Box::pin(async move { storage.append(entries).await }), done),
-            Some(Record::Vote(vote)) => (Box::pin(async move { storage.vote(vote).await }), done),
+            Some(Record::Vote(vote)) if !vote.confirms(last_vote) => {
+                (Box::pin(async move { storage.vote(vote).await }), done)
+            }
             // These are only queued: when they return, nothing is durable yet.
+            Some(Record::Vote(vote)) => (Box::pin(async move { storage.vote(vote).await }), None),
             Some(Record::Committed(id)) => (Box::pin(async move { storage.committed(id).await }), None),
             Some(Record::Truncate(after)) => (Box::pin(async move { storage.truncate(after).await }), None),
             Some(Record::Purge(up_to)) => (Box::pin(async move { storage.purge(up_to).await }), None),

@@ -106,6 +106,7 @@ impl ClusterFormation {
         let too_slow = self.compaction.slow_followers.all().into_iter().map(|id| id.0).collect();
         // Concatenated protobuf messages decode as one message.
         bytes.extend(LeaderAnnouncement { too_slow }.encode_to_vec());
+        bytes.extend(self.tracker.member_announcement().encode_to_vec());
         bytes
             .extend(CopyAnnouncement { copy: self.ctx.config.initial_data.as_ref().map(|it| it.copy) }.encode_to_vec());
         bytes.into()

@@ -72,6 +72,11 @@ impl LeaderState {
         lock(&self.contact).last_contact.elapsed()
     }
 
+    /// How long ago this node first had contact with the latest leader, which may be itself.
+    pub(super) fn leader_known_for(&self) -> Duration {
+        lock(&self.contact).leader.map_or(Duration::ZERO, |(.., since)| since.elapsed())
+    }
+
     /// Records an append from the current leader. Called on arrival, because the response may wait for a sync.
     pub(crate) fn record_append(&self, vote: &Vote) {
         if self.ctx.consensus.has_vote(vote) {

@@ -4,8 +4,8 @@
 //! leader close dials the leader's addresses. If each refuses the connection, the machine is up and the leader is gone.
 //! The follower with the lowest id then campaigns as in a leadership transfer (Ongaro 2014, §3.10), because voters
 //! would otherwise reject a vote request so soon after leader contact. If it is not elected, the other followers
-//! campaign in turn. Votes are granted and counted as usual. If the leader is still running, an ordinary election
-//! deposes it.
+//! campaign in turn. They begin with a pre-vote, because the first may only be waiting for its disk. Votes are granted
+//! and counted as usual. If the leader is still running, an ordinary election deposes it.
 //!
 //! If the leader's machine is down or the network is partitioned, followers wait for the election timeout.
 
@@ -42,6 +42,7 @@ impl LeaderState {
             Runtime::sleep(PROBE_INTERVAL).await;
         }
         self.record_change_cause(LeaderChangeCause::ProcessEnded);
+        self.end_promise(peer);
         Runtime::sleep(self.ctx.heartbeat() * LEADERSHIP.failover_stagger_heartbeats.get() * rank).await;
         let is_vacant = self.followed_leader(peer).is_some_and(|now| now.vote == vote);
         if rank > 0 {
@@ -52,7 +53,11 @@ impl LeaderState {
         }
         let name = self.ctx.display_name(peer);
         tracing::info!("the process of the leader, {name}, has ended: this node campaigns");
-        self.ctx.consensus.force_election(&vote, self.ctx.node_id()).await;
+        if rank == 0 {
+            self.ctx.consensus.force_election(&vote, self.ctx.node_id()).await;
+        } else {
+            self.campaign().await;
+        }
     }
 
     /// `None` unless `peer` leads and this node could take over.

@@ -1,9 +1,22 @@
 //! Leadership: leader contact, campaigning, failover, leases, cluster time and leadership transfer.
+//!
+//! openraft's timeouts are fixed when it starts, so the node does the timing of elections itself, and openraft the
+//! voting. All waits derive from [`NodeContext::election_timeout`], which grows with the measured round trip. None
+//! depends on the speed of a disk: the clock of an election stops while a vote is being synced.
+//!
+//! | role | decides | in |
+//! |---|---|---|
+//! | leader | when it has lost its quorum | `heartbeats.rs` |
+//! | voter | when it is free to vote | `promise.rs` |
+//! | candidate | when to campaign | `campaign.rs`, `failover.rs` |
 
 mod campaign;
 mod change_permit;
 pub(crate) mod contact;
 mod failover;
+mod heartbeats;
+mod priority;
+mod promise;
 mod task;
 mod time;
 mod transfer;
@@ -19,14 +32,17 @@ use super::context::NodeContext;
 use super::disk::SpaceTracker;
 use super::lifecycle::Lifecycle;
 use super::tracker::PeerTracker;
-use crate::platform::{AsyncRuntime, Moment, Runtime};
-use crate::raft::consensus::SoftState;
+use crate::platform::Moment;
 use contact::LeaderContact;
+use promise::VoterState;
 use time::LeaderTime;
 
 /// A node's state about leaders, including itself.
 pub(crate) struct LeaderState {
     contact: Mutex<LeaderContact<Moment>>,
+    voter: Mutex<VoterState>,
+    /// The term in which this node leads without a quorum; 0 for none.
+    unconfirmed_term: AtomicU64,
     time: LeaderTime<Moment>,
     /// How many [`while_leader`](crate::Node::while_leader) tasks are running.
     tasks: AtomicUsize,
@@ -53,6 +69,8 @@ impl LeaderState {
     ) -> Self {
         Self {
             contact: Mutex::new(LeaderContact::new()),
+            voter: Mutex::default(),
+            unconfirmed_term: AtomicU64::new(0),
             time: LeaderTime::new(),
             tasks: AtomicUsize::new(0),
             transfers: AtomicUsize::new(0),
@@ -63,15 +81,6 @@ impl LeaderState {
             tracker: tracker.clone(),
             space: space.clone(),
             cluster: cluster.clone(),
-        }
-    }
-
-    /// Sends heartbeats while this node leads others.
-    pub(crate) async fn send_heartbeats(&self) {
-        let mut watch = self.ctx.consensus.watch();
-        let leads = |state: &SoftState| state.is_leader && state.others().next().is_some();
-        while watch.wait_until(leads).await.is_ok() && self.ctx.consensus.send_heartbeat().await.is_ok() {
-            Runtime::sleep(self.ctx.heartbeat()).await;
         }
     }
 }

@@ -1,12 +1,14 @@
 //! Leader-only tasks, guarded by a leader lease and a fencing token.
 //!
 //! A partitioned leader believes that it leads until it learns of another leader. So a task depends on when a quorum
-//! last confirmed the leader. Voters elect no other node for the minimum election timeout after leader contact, and a
-//! confirmation dates from the request that it acknowledges (Raft §6.4.1, leases). Within that time, allowing for a
-//! clock drift of [`CLOCK_DRIFT_PER_MILLE`], there is no other leader, with two exceptions. A leader that transfers
-//! leadership ends its tasks first. And voters do not wait for a leader whose machine refuses their connections, as
-//! after a process exit: if a firewall is the real cause, the old leader continues for up to one heartbeat interval.
-//! A voter whose clock jumps ahead breaks the assumption about the drift.
+//! last confirmed the leader. Voters [promise](super::promise) to elect no other node for a while after leader contact,
+//! and a confirmation dates from the request that it acknowledges (Raft §6.4.1, leases). The lease is this node's
+//! minimum election timeout, or the shortest promise that a voter announces. It does not grow with the round trip as
+//! promises do, because a restarted voter remembers only the configured part. Within that time, allowing for a clock
+//! drift of [`CLOCK_DRIFT_PER_MILLE`], there is no other leader, with two exceptions. A leader that transfers leadership
+//! ends its tasks first. And voters do not wait for a leader whose machine refuses their connections, as after a process
+//! exit: if a firewall is the real cause, the old leader continues for up to one heartbeat interval. A voter whose clock
+//! jumps ahead breaks the assumption about the drift.
 
 use std::sync::atomic::{self, Ordering};
 use std::time::Duration;
@@ -36,7 +38,8 @@ impl<P: Platform> Node<P> {
     /// the task when the lease ends. Calls `task` again when the node leads again. Returns the task's result.
     ///
     /// All nodes may call this; one runs the task. The task is dropped only at an `.await`, so the work between two of
-    /// them must take much less than an election timeout.
+    /// them must take much less than an election timeout. The lease is the shortest [election timeout](crate::Timing),
+    /// which must exceed two round trips to a quorum and a heartbeat interval.
     ///
     /// ```
     /// use quorate::typed::{Node, State, StateMachine};
@@ -107,8 +110,6 @@ impl LeaderState {
         if self.life.is_stopping() || self.cluster.fenced_reason().is_some() {
             return None;
         }
-        let timing = &self.ctx.config.timing;
-        let lease = timing.election_timeout_min_ms() * (1000 - CLOCK_DRIFT_PER_MILLE) / 1000;
         let (term, confirmed) = self.ctx.consensus.progress().quorum_acked()?;
         if self.is_transferring(term) {
             return None;
@@ -122,18 +123,36 @@ impl LeaderState {
             return None;
         }
         let token = fenced(state.restores(), term);
-        let until = confirmed + Duration::from_millis(lease);
+        let until = confirmed + self.lease_length();
         Some((Fence { token }, until.saturating_duration_since(Moment::now())))
+    }
+
+    /// How long a confirmation lasts. A voter that announces no promise must have the same minimum timeout.
+    fn lease_length(&self) -> Duration {
+        let own = Duration::from_millis(self.ctx.config.timing.election_timeout_min_ms());
+        let shortest = self.tracker.members().values().filter_map(|peer| peer.promise).fold(own, Duration::min);
+        shortest * (1000 - CLOCK_DRIFT_PER_MILLE as u32) / 1000
     }
 
     /// Waits until this node holds the leader lease.
     async fn wait_for_lease(&self) -> Result<Fence, StopError> {
         let mut stopped = self.life.stopped().boxed();
+        let mut has_warned = false;
         loop {
             if let Some((fence, left)) = self.leader_lease()
                 && !left.is_zero()
             {
                 return Ok(fence);
+            }
+            let round_trip = self.ctx.round_trip();
+            if !has_warned && self.ctx.is_leader() && 2 * round_trip > self.lease_length() {
+                has_warned = true;
+                tracing::warn!(
+                    "a task on the leader waits for its lease, which is too short for round trips of {} ms: give every \
+                     node a minimum election timeout of at least {} ms",
+                    round_trip.as_millis(),
+                    4 * round_trip.as_millis(),
+                );
             }
             let pause = Runtime::sleep(self.ctx.heartbeat());
             if let Select2::Second(ended) = Runtime::select2(pause, stopped.as_mut()).await {

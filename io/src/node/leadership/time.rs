@@ -49,8 +49,9 @@ impl LeaderState {
 
     /// Records the latest quorum confirmation. Returns the leader's term if a tick is due.
     pub(crate) fn advance_time(&self) -> Option<u64> {
-        // While writes are rejected for lack of space, clients cannot renew anything.
-        if !self.has_cluster_time() || self.space.no_space_to_commit() {
+        // While full or stalled disks prevent writes, clients cannot renew anything.
+        if !self.has_cluster_time() || self.space.no_space_to_commit() || self.tracker.check_quorum_of_disks().is_err()
+        {
             return None;
         }
         let (term, at) = self.ctx.consensus.progress().quorum_acked()?;

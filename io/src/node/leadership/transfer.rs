@@ -27,10 +27,12 @@ impl LeaderState {
         }
     }
 
-    /// Transfers leadership because this node is unfit to lead, for example with a full disk. The target must have the
-    /// whole log: any other voter would reject the transfer, leaving the cluster leaderless until an election.
-    pub(crate) async fn step_down(&self) {
-        let eligible = |_: &NodeId, peer: &PeerState, caught_up: bool| peer.reachable && !peer.disk_full && caught_up;
+    /// Transfers leadership because this node is unfit to lead, for example with a full disk, to a voter that
+    /// `is_better`. The target must have the whole log: any other voter would reject the transfer, leaving the cluster
+    /// leaderless until an election.
+    pub(crate) async fn step_down(&self, is_better: impl Fn(&PeerState) -> bool) {
+        let is_fit = |peer: &PeerState| peer.reachable && !peer.disk_full && is_better(peer);
+        let eligible = |_: &NodeId, peer: &PeerState, caught_up: bool| is_fit(peer) && caught_up;
         // Under load, a follower has the whole log only intermittently.
         let until = Moment::now() + LEADERSHIP.transfer_timeout.get() / 2;
         while self.pick_transferee(eligible).is_none() && self.ctx.is_leader() && Moment::now() < until {
@@ -39,8 +41,8 @@ impl LeaderState {
         self.transfer_to_best(eligible).await;
     }
 
-    /// The eligible voter with the longest log; `None` if there is none, or if this node does not lead. The last
-    /// argument of `eligible` says whether the voter has the whole log.
+    /// The eligible voter with a working disk, the longest log and the highest priority; `None` if there is none, or if
+    /// this node does not lead. The last argument of `eligible` says whether the voter has the whole log.
     pub(crate) fn pick_transferee(&self, eligible: impl Fn(&NodeId, &PeerState, bool) -> bool) -> Option<NodeId> {
         let own = self.ctx.node_id();
         let progress = self.ctx.consensus.progress();
@@ -54,7 +56,10 @@ impl LeaderState {
         let peer = |id: &NodeId| peers.get(id).unwrap_or(&unknown);
         let eligible = |id: &NodeId| eligible(id, peer(id), progress.matched(*id) >= last);
         let voters = members.voters().filter(|id| *id != own && eligible(id));
-        voters.max_by_key(|id| (!peer(id).disk_full, progress.matched(*id)))
+        let can_write = |peer: &PeerState| {
+            !peer.disk_full && peer.disk.is_none_or(|disk| disk.expected() <= LEADERSHIP.sync_latency_max.get())
+        };
+        voters.max_by_key(|id| (can_write(peer(id)), progress.matched(*id), peer(id).leader_priority))
     }
 
     /// Retries the transfer to `next`, which may still lack an entry, until this node no longer leads. If `next` does
@@ -83,7 +88,12 @@ impl LeaderState {
     /// Whether this node has begun to transfer its leadership of `term`. The next leader may be elected long before
     /// consensus reports here that the term is over, because that report waits for the disk.
     pub(super) fn is_transferring(&self, term: u64) -> bool {
-        self.transfers.load(Ordering::Acquire) > 0 || term <= self.transferred_term.load(Ordering::Acquire)
+        self.transfers.load(Ordering::Acquire) > 0 || self.has_transferred(term)
+    }
+
+    /// Whether this node has ended its tasks of `term`, and has asked another node to take over.
+    pub(super) fn has_transferred(&self, term: u64) -> bool {
+        term <= self.transferred_term.load(Ordering::Acquire)
     }
 
     /// Asks `next` to campaign. Voters then no longer wait for this leader's lease.
@@ -96,7 +106,7 @@ impl LeaderState {
 
     /// Transfers leadership to the [best voter](Self::pick_transferee), and returns whether there was one. Waits for a
     /// membership change in flight, which might remove that voter.
-    async fn transfer_to_best(&self, eligible: impl Fn(&NodeId, &PeerState, bool) -> bool) -> bool {
+    pub(super) async fn transfer_to_best(&self, eligible: impl Fn(&NodeId, &PeerState, bool) -> bool) -> bool {
         let timeout = LEADERSHIP.transfer_timeout.get();
         let Some(_permit) = self.change_permit(ChangeOrigin::Node, Moment::now() + timeout).await else {
             return false;

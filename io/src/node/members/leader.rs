@@ -366,13 +366,24 @@ impl MemberChanges {
         if state.behind.is_some_and(|entries| MEMBERSHIP.caught_up_entries.is_exceeded_by(entries)) {
             return Err(rejected(Conflict, format!("{name:?} has not caught up; try again later")));
         }
+        if self.peers.tracker.stalled_members().contains(&next) {
+            return Err(rejected(Conflict, format!("the disk of {name:?} is stalled: it cannot campaign")));
+        }
+        // The new leader learns from this that priorities must not undo the transfer.
+        self.peers.tracker.record_chosen_term(self.ctx.consensus.progress().term() + 1);
         self.leaders.transfer_to(next, time_left(deadline)).await;
         let mut watch = self.ctx.consensus.watch();
         let follows = watch.wait_until(|roles| roles.other_leader().is_some());
         // The election may take a moment longer.
         let _ = Runtime::timeout(time_left(deadline).max(POLL_INTERVAL), follows).await;
         match watch.current().other_leader() {
-            Some(node) => Ok(AttemptResult::Done(MemberDone { cluster, node, at })),
+            Some(node) => {
+                if node == next {
+                    // The election may have taken several terms.
+                    self.peers.tracker.record_chosen_term(self.ctx.consensus.progress().term());
+                }
+                Ok(AttemptResult::Done(MemberDone { cluster, node, at }))
+            }
             None => Err(WriteError::Unknown(Reason::Timeout).into()),
         }
     }

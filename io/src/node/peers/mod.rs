@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use prost::Message;
-use quorate_core::bootstrap::{Announcement, DigestAt, LeaderAnnouncement};
+use quorate_core::bootstrap::{Announcement, DigestAt, LeaderAnnouncement, MemberAnnouncement};
 use quorate_core::wire::{RejectCode, Request, Response};
 use quorate_core::{Digest, NodeId, probe};
 use tracing::Level;
@@ -28,8 +28,6 @@ use crate::tuning::node::LEADERSHIP;
 pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// The shortest pause between two rounds of pings.
 const PING_PAUSE_MIN: Duration = Duration::from_millis(100);
-/// After this many consecutive slow pings, a peer counts as distant rather than busy.
-const SLOW_PINGS_MAX: u32 = 5;
 
 /// Pings the members, and the other nodes that the configuration names.
 pub(crate) struct PeerProber {
@@ -60,9 +58,7 @@ impl PeerProber {
                 probe!("peers: a ping times out", response.as_ref().is_err_and(CallError::is_timeout));
                 // Recorded at once, because another peer may delay the end of this round.
                 self.record_ping(*id, target, &response);
-                if response.is_ok() {
-                    self.record_round_trip(*id, took);
-                }
+                self.record_round_trip(*id, response.is_ok().then_some(took));
                 response
             });
             let responses = join_all(pings).await;
@@ -81,7 +77,7 @@ impl PeerProber {
                 tracing::warn!(
                     "most voters cannot connect to this leader, so they cannot forward requests to it: it hands over"
                 );
-                self.leaders.step_down().await;
+                self.leaders.step_down(|_| true).await;
                 missed = 0;
             }
             let is_peer = |id: &NodeId| peers.iter().any(|(peer, _)| peer == id);
@@ -122,25 +118,16 @@ impl PeerProber {
         self.ctx.is_leader() && self.tracker.no_quorum_without(|peer| peer.leader_unreachable)
     }
 
-    /// Records a round-trip time. If every round trip exceeds the leader's RPC timeout, no leader is stable.
-    fn record_round_trip(&self, id: NodeId, took: Duration) {
-        self.ctx.identity.traffic().of(id).round_trips.record(took);
-        let timing = &self.ctx.config.timing;
-        let mut peers = self.tracker.members();
-        let peer = peers.entry(id).or_default();
-        peer.slow_pings = if took.as_millis() < timing.rpc_timeout_ms().into() { 0 } else { peer.slow_pings + 1 };
-        probe!("peers: a round trip takes longer than a leader waits", peer.slow_pings > 0);
-        if peer.slow_pings == SLOW_PINGS_MAX {
-            drop(peers);
-            let wanted = took.as_millis() * 4;
-            let took = took.as_millis();
-            tracing::warn!(
-                "{} has a high latency: its responses take {took} ms, but a leader waits only {} ms for one; give \
-                 every node election timeouts of at least {wanted} ms",
-                self.ctx.display_name(id),
-                timing.rpc_timeout_ms(),
-            );
+    /// Records how long a ping took, if it succeeded, and adapts the node's timeouts.
+    fn record_round_trip(&self, id: NodeId, took: Option<Duration>) {
+        if let Some(took) = took {
+            self.ctx.identity.traffic().of(id).round_trips.record(took);
         }
+        let members = self.ctx.consensus.members();
+        let mut peers = self.tracker.members();
+        peers.entry(id).or_default().round_trip = took;
+        let longest = members.voters().filter_map(|voter| peers.get(&voter)?.round_trip).max();
+        self.ctx.set_round_trip(longest.unwrap_or_default());
     }
 
     /// Records the result of a ping.
@@ -151,6 +138,7 @@ impl PeerProber {
         let event = match response {
             Ok(_) => {
                 peer.record_contact();
+                peer.responded_at = self.tracker.uptime();
                 peer.missing.clear()
             }
             Err(error) => {
@@ -174,6 +162,7 @@ impl PeerProber {
             peer.api_addrs = announcement.api_addrs;
             let of_leader = LeaderAnnouncement::decode(bytes.clone()).unwrap_or_default();
             peer.too_slow = of_leader.too_slow.into_iter().map(NodeId).collect();
+            peer.record_announcement(&MemberAnnouncement::decode(bytes.clone()).unwrap_or_default());
             if let Some((at, differs)) = self.compare_digests(&announcement.digests) {
                 peer.diverged_at = differs.then_some(at);
             }

@@ -220,6 +220,9 @@ impl ReadPath {
     }
 
     async fn confirm_leadership(&self) -> AttemptResult<LogId> {
+        if self.ctx.leader_term().is_some_and(|term| self.leaders.is_unconfirmed(term)) {
+            return AttemptResult::Retry(Reason::NoLeader);
+        }
         // After an election timeout there may be a new leader.
         let round = Runtime::timeout(self.ctx.election_timeout(), self.ctx.consensus.read_index());
         round.await.unwrap_or(AttemptResult::Retry(Reason::Timeout))

@@ -6,6 +6,7 @@ mod install;
 mod open;
 mod rebuild;
 
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use super::context::NodeContext;
 use super::initial_data::InitialData;
 use super::inner::NodeInner;
 use super::lifecycle::{log_failure, stop_cause};
+use super::pauses::PauseMeter;
 use super::peer_handler::PeerHandler;
 use super::stop::close_storage;
 use super::{InitialState, Node, NodeConfig, NodeOwner, StartError, StopError, Storage};
@@ -229,8 +231,8 @@ async fn assemble(
     let is_admitted = opened.records.admission.is_some();
     let has_restored_backup = opened.records.restored.is_some();
     let quiet = opened.has_history.then(|| config.timing.quiet_after_restart());
-    let raft_config = raft_config(opened.identity.node_id, &config.timing, &config.compaction, quiet.is_some())
-        .map_err(StartError::Config)?;
+    let raft_config =
+        raft_config(opened.identity.node_id, &config.timing, &config.compaction).map_err(StartError::Config)?;
     let identity = SharedIdentity::new(LocalIdentity {
         cluster_id: opened.records.cluster(),
         node_id: opened.identity.node_id,
@@ -262,6 +264,8 @@ async fn assemble(
         store: opened.store,
         transport: peers,
         server: Mutex::new(None),
+        round_trip_us: AtomicU64::new(0),
+        pauses: PauseMeter::default(),
     };
     let inner = NodeInner::new(ctx, announcement, streams, opened.local_writes, quiet.is_none() && !is_admitted);
     Ok((Node::new(Arc::new(inner)), LaunchPlan { quiet, mode, has_restored_backup }))

@@ -1,20 +1,22 @@
 //! A node's knowledge of its peers, one record each. (The transport tracks the identity of each peer's process.)
 
+mod disks;
 pub(crate) mod missing;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use quorate_core::NodeId;
-use quorate_core::bootstrap::DigestAt;
+use quorate_core::bootstrap::{DigestAt, MemberAnnouncement};
 use quorate_core::wire::{Contact, HandshakeError};
 use tracing::Level;
 
+pub use disks::DiskLatency;
 pub use missing::MissingPeer;
 
-use super::context::NodeContext;
+use super::context::{NodeContext, micros};
 use crate::platform::{Instant, Moment};
 use crate::sync::lock;
 use crate::tuning::node::PEERS;
@@ -31,6 +33,8 @@ pub(crate) struct PeerTracker {
     listed: Mutex<BTreeMap<String, ListedPeer>>,
     /// Whether every member that was reachable since startup has accepted this node's process.
     is_disk_accepted: AtomicBool,
+    /// See [`MemberAnnouncement::chosen_term`].
+    chosen_term: AtomicU64,
     ctx: Arc<NodeContext>,
 }
 
@@ -49,8 +53,19 @@ pub(crate) struct PeerState {
     pub(crate) missing: Absence,
     /// The member's client addresses.
     pub(crate) api_addrs: Vec<String>,
-    /// Consecutive ping responses that were too slow for a heartbeat.
-    pub(crate) slow_pings: u32,
+    /// How long the last ping took, if it succeeded.
+    pub(crate) round_trip: Option<Duration>,
+    /// This node's [uptime](PeerTracker::uptime) at the last successful ping.
+    pub(crate) responded_at: Duration,
+    /// `None` in memory, or for an older version.
+    pub(crate) disk: Option<DiskLatency>,
+    /// The member's [`PeerTracker::leading_latency`]; very long if it has none, and zero for an older version.
+    pub(crate) leading_latency: Duration,
+    /// For how long after contact with a leader the member votes for no other node; `None` for an older version.
+    pub(crate) promise: Option<Duration>,
+    pub(crate) leader_priority: i32,
+    /// See [`MemberAnnouncement::chosen_term`].
+    pub(crate) chosen_term: u64,
     /// Whether the member cannot connect to its leader.
     pub(crate) leader_unreachable: bool,
     pub(crate) disk_full: bool,
@@ -96,6 +111,19 @@ impl PeerState {
         self.had_contact = true;
     }
 
+    pub(crate) fn record_announcement(&mut self, announcement: &MemberAnnouncement) {
+        self.disk = announcement.sync_us.map(|sync_us| DiskLatency {
+            sync: Duration::from_micros(sync_us),
+            waiting: Duration::from_micros(announcement.sync_wait_us),
+            is_stalled: announcement.is_disk_stalled,
+        });
+        self.leading_latency = Duration::from_micros(announcement.leading_latency_us);
+        self.promise = announcement.promise_ms.map(Duration::from_millis);
+        self.leader_priority = announcement.leader_priority;
+        // The member forgets it in a restart, for which the operator may have moved the leadership.
+        self.chosen_term = self.chosen_term.max(announcement.chosen_term);
+    }
+
     pub(crate) fn record_missed_ping(&mut self) {
         self.missed_pings = self.missed_pings.saturating_add(1);
     }
@@ -110,6 +138,7 @@ impl PeerTracker {
             members: Mutex::default(),
             listed: Mutex::default(),
             is_disk_accepted: AtomicBool::new(is_disk_accepted),
+            chosen_term: AtomicU64::new(0),
             ctx: ctx.clone(),
         }
     }
@@ -122,6 +151,25 @@ impl PeerTracker {
     /// The other members. Do not call consensus while holding the guard: predicates on its watch take this lock.
     pub(crate) fn members(&self) -> MutexGuard<'_, BTreeMap<NodeId, PeerState>> {
         lock(&self.members)
+    }
+
+    /// What this node's peers pass to [`PeerState::record_announcement`].
+    pub(crate) fn member_announcement(&self) -> MemberAnnouncement {
+        let disk = self.own_disk();
+        MemberAnnouncement {
+            sync_us: disk.map(|disk| micros(disk.sync)),
+            sync_wait_us: disk.map_or(0, |disk| micros(disk.waiting)),
+            is_disk_stalled: disk.is_some_and(|disk| disk.is_stalled),
+            leading_latency_us: self.leading_latency().map_or(u64::MAX, micros),
+            promise_ms: Some(self.ctx.config.timing.election_timeout_max_ms()),
+            leader_priority: self.ctx.config.leader_priority,
+            chosen_term: self.chosen_term.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Records that an operator has chosen the leader of `term`.
+    pub(crate) fn record_chosen_term(&self, term: u64) {
+        self.chosen_term.store(term, Ordering::Relaxed);
     }
 
     pub(crate) fn is_reachable(&self, id: NodeId) -> bool {

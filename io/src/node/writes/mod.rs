@@ -204,6 +204,9 @@ impl WritePath {
         if self.space.no_space_to_commit() {
             return AttemptResult::Failed(WriteError::NotApplied(Reason::DiskFull(self.space.full_member_names())));
         }
+        if self.leaders.is_unconfirmed(term) {
+            return AttemptResult::Retry(Reason::NoLeader);
+        }
         // A tick is also safe to retry.
         let is_retryable = command.stamp.is_some() || command.is_tick;
         let (proposed, pending) = Consensus::prepare(term, self.leaders.with_leader_time(term, command));

@@ -3,12 +3,13 @@
 //! Appends return immediately and are readable at once. A dedicated `worker` makes them durable in batches: the next
 //! batch accumulates while one is being synced (group commit), and an idle log writes a single append without delay.
 //! `save_vote` waits for its flush, which also makes all earlier records durable. `committed`, `truncate` and `purge`
-//! records are only queued.
+//! records are only queued, as is the news that the candidate of a durable vote has won.
 
 mod force_new_cluster;
 mod open;
 mod reader;
 mod slow_disk;
+mod sync_meter;
 #[cfg(test)]
 mod tests;
 mod timeline;
@@ -34,6 +35,7 @@ use quorate_core::log::writer::{Flush, LogOptions, RecordLocation};
 use quorate_core::process::Promises;
 use quorate_core::{LogId, Vote, probe};
 
+use self::sync_meter::SyncMeter;
 use self::timeline::LogTimeline;
 use self::worker::SegmentPin;
 use crate::disk::jobs::Jobs;
@@ -147,6 +149,8 @@ struct LogStoreState {
     vote: Option<Vote>,
     /// The term of the last durable vote.
     durable_term: u64,
+    /// When `vote` became durable, or the log was opened. `None` while it is being synced.
+    vote_saved_at: Option<Moment>,
     committed: Option<LogId>,
     purged: Option<LogId>,
     /// Consecutive entries after `purged`.
@@ -165,6 +169,7 @@ struct LogStoreState {
     /// Ticket of the last record.
     last_ticket: u64,
     seal: bool,
+    probe: bool,
     closing: bool,
     /// The first I/O error or panic. After it, nothing is written or reported as durable.
     failed: FirstError<LogFailure>,
@@ -183,6 +188,7 @@ impl LogStoreState {
         Self {
             vote: base.vote,
             durable_term: base.vote.map_or(0, |vote| vote.term),
+            vote_saved_at: Some(Moment::now()),
             committed: base.committed,
             purged: base.purged,
             durable: slots.len(),
@@ -194,6 +200,7 @@ impl LogStoreState {
             inbox: Vec::new(),
             last_ticket: 0,
             seal: false,
+            probe: false,
             closing: false,
             failed: FirstError::default(),
             segments,
@@ -318,6 +325,7 @@ struct LogStoreInner {
     unsealed: Mutex<WatchSenderOf<Types, u64>>,
     flushes: Histogram,
     timeline: Mutex<LogTimeline<Moment>>,
+    syncs: Mutex<SyncMeter<Moment>>,
     wake: OnceLock<DynWake>,
     /// The worker that reads evicted entries, and the directory; `None` in memory mode.
     on_disk: Option<(Jobs, PathBuf)>,
@@ -376,6 +384,7 @@ impl LogStore {
             unsealed: Mutex::new(unsealed),
             flushes: Histogram::default(),
             timeline: Mutex::default(),
+            syncs: Mutex::new(SyncMeter::new(Moment::now())),
             wake: OnceLock::new(),
             on_disk,
         };
@@ -417,6 +426,29 @@ impl LogStore {
     /// When the latest entries became durable and committed.
     pub(crate) fn timeline(&self) -> MutexGuard<'_, LogTimeline<Moment>> {
         lock(&self.shared.timeline)
+    }
+
+    /// The latest syncs; `None` in memory mode.
+    pub(crate) fn syncs(&self) -> Option<MutexGuard<'_, SyncMeter<Moment>>> {
+        self.shared.on_disk.is_some().then(|| lock(&self.shared.syncs))
+    }
+
+    /// Writes and syncs one block if the log has been idle for this long, so that its syncs describe the disk as it is.
+    pub(crate) fn probe_if_idle(&self, idle_for: Duration) {
+        if self.syncs().is_some_and(|syncs| syncs.idle_for(Moment::now()) >= idle_for) {
+            lock(&self.shared.state).probe = true;
+            self.shared.wake();
+        }
+    }
+
+    /// The newest vote, durable or not. Consensus reports a vote only once it is durable.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        lock(&self.shared.state).vote
+    }
+
+    /// When that vote became durable; `None` while it is being synced. Consensus handles nothing meanwhile.
+    pub(crate) fn vote_saved_at(&self) -> Option<Moment> {
+        lock(&self.shared.state).vote_saved_at
     }
 
     /// Whether the log contains or has purged this entry, so that appending it again takes no space.
@@ -509,6 +541,20 @@ impl LogStore {
         receiver.await.unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into()))
     }
 
+    /// Queues a vote that only [confirms](Vote::confirms) the durable one, and returns whether it does. It is written
+    /// before the first entry of its leader, and with the same sync. On slow disks that saves an election four syncs.
+    fn confirm_vote(&self, vote: Vote) -> io::Result<bool> {
+        let mut state = lock(&self.shared.state);
+        state.check()?;
+        if !vote.confirms(state.vote) || state.vote_saved_at.is_none() {
+            return Ok(false);
+        }
+        state.vote = Some(vote);
+        state.push(Record::Vote(vote), None);
+        self.shared.flush_in_memory(&mut state);
+        Ok(true)
+    }
+
     /// Waits until the log is durable up to this entry, or has purged it after a snapshot.
     ///
     /// # Errors
@@ -597,8 +643,16 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn save_vote(&mut self, vote: &raft::Vote) -> io::Result<()> {
         let vote = vote_from(vote);
-        self.write_durably(Record::Vote(vote), |state| state.vote = Some(vote)).await?;
+        if self.confirm_vote(vote)? {
+            return Ok(());
+        }
+        let update = |state: &mut LogStoreState| {
+            state.vote = Some(vote);
+            state.vote_saved_at = None;
+        };
+        self.write_durably(Record::Vote(vote), update).await?;
         let mut state = lock(&self.shared.state);
+        state.vote_saved_at = Some(Moment::now());
         state.durable_term = state.durable_term.max(vote.term);
         Ok(())
     }

@@ -281,6 +281,7 @@ impl LogWorker {
         let took = now.saturating_duration_since(self.started);
         shared.flushes.record(took);
         lock(&shared.timeline).end_flush(now);
+        lock(&shared.syncs).end_flush(now);
         match self.slow.record(took, now.saturating_duration_since(before)) {
             None => {}
             Some(DiskSpeedChange::Slow(longest)) => {
@@ -354,6 +355,7 @@ impl LogWorker {
         state.assert_invariants();
         let inbox = std::mem::take(&mut state.inbox);
         let seal = std::mem::take(&mut state.seal);
+        let probe = std::mem::take(&mut state.probe);
         let closing = state.closing;
         let last_ticket = state.last_ticket;
         drop(state);
@@ -366,6 +368,9 @@ impl LogWorker {
         if seal {
             self.writer.push_seal();
         }
+        if probe {
+            self.writer.push_probe();
+        }
         self.segments.delete_spares_if_full();
         if let Some((jobs, _)) = &shared.on_disk {
             close(jobs.clone(), std::mem::take(&mut self.segments.deleted));
@@ -377,6 +382,7 @@ impl LogWorker {
         };
         self.started = Moment::now();
         lock(&shared.timeline).start_flush(flush.placed.last().map(|(_, id, _)| id.index), self.started);
+        lock(&shared.syncs).start_flush(&flush.steps, self.started);
         let result = self.segments.perform(&flush.steps);
         // The bytes are no longer needed; the segment numbers in these steps are.
         flush.steps.retain(|s| matches!(s, WriteStep::Create { .. } | WriteStep::Delete { .. }));

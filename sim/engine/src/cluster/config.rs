@@ -64,6 +64,7 @@ pub(super) fn of_node(plan: &RunPlan, number: u32) -> NodeConfig {
     config.api_addrs = vec![format!("n{number}:8080")];
     let heartbeat = plan.setup.heartbeat_ms;
     config.timing = Timing::new(heartbeat, 5 * heartbeat, 10 * heartbeat).expect("the ratios are valid");
+    config.leader_priority = plan.setup.leader_priorities.get(number as usize - 1).copied().unwrap_or(0);
     // What must work under persistent conditions is promised for the default timeout.
     if plan.degradation.is_empty() {
         config.request_timeout = Duration::from_secs(3);

@@ -50,6 +50,10 @@ pub(super) async fn check_transfer(cluster: &mut SimCluster, plan: &RunPlan, vot
         return Err(Violation::new(PRIORITY_IS_FOLLOWED, why, []));
     }
     cluster.monitor().reached("transfers that outlasted a higher priority");
+    // The default hold would take ten minutes.
+    if plan.knobs.contains_key("priority.operator_hold") {
+        await_preferred(cluster, plan, voters).await?;
+    }
     Ok(())
 }
 

@@ -1,0 +1,61 @@
+//! A leader's heartbeats, and CheckQuorum (Ongaro 2014, §6.2).
+//!
+//! A leader whose quorum has stopped responding accepts no requests. The followers that still hear it would never vote
+//! for another node, so it also alternates between silence, in which they can, and heartbeats, with which it may find
+//! its quorum again.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorate_core::probe;
+
+use super::LeaderState;
+use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
+use crate::raft::consensus::SoftState;
+
+/// A quorum's latest acknowledgement in a term, and when this node learned of it. Its own age says less: between
+/// distant nodes it is a round trip old when it arrives.
+struct Confirmation {
+    term: u64,
+    acked: Option<Moment>,
+    noticed_at: Moment,
+}
+
+impl LeaderState {
+    /// Sends heartbeats while this node leads others.
+    pub(crate) async fn send_heartbeats(&self) {
+        let mut watch = self.ctx.consensus.watch();
+        let leads = |state: &SoftState| state.is_leader && state.others().next().is_some();
+        let mut last = Confirmation { term: 0, acked: None, noticed_at: Moment::now() };
+        while watch.wait_until(leads).await.is_ok() {
+            let progress = self.ctx.consensus.progress();
+            let term = progress.term();
+            let acked = progress.quorum_acked().map(|(_, at)| at);
+            if (term, acked) != (last.term, last.acked) {
+                last = Confirmation { term, acked, noticed_at: Moment::now() };
+            }
+            // A voter's promise, and then the timer of a candidate, must end within one period.
+            let periods = whole_periods(last.noticed_at.elapsed(), 2 * self.ctx.election_timeout());
+            self.unconfirmed_term.store(if periods > 0 { term } else { 0 }, Ordering::Relaxed);
+            let is_silent = periods % 2 == 1;
+            probe!("leadership: a leader without a quorum is silent", is_silent);
+            if !is_silent && self.ctx.consensus.send_heartbeat().await.is_err() {
+                return;
+            }
+            Runtime::sleep(self.ctx.heartbeat()).await;
+            if !self.ctx.consensus.watched(leads) {
+                self.unconfirmed_term.store(0, Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// Whether this node has lost the quorum with which it leads `term`. A request would then reach its followers, and
+    /// a write would have an unknown outcome.
+    pub(crate) fn is_unconfirmed(&self, term: u64) -> bool {
+        self.unconfirmed_term.load(Ordering::Relaxed) == term
+    }
+}
+
+fn whole_periods(elapsed: Duration, period: Duration) -> u128 {
+    elapsed.as_nanos() / period.as_nanos()
+}
