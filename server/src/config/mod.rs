@@ -122,6 +122,7 @@ pub struct ServerConfig {
     /// `None` derives the limit from the cgroup or the host.
     pub(crate) memory_limit_bytes: Option<u64>,
     pub(crate) timing: Timing,
+    pub(crate) leader_priority: i32,
     pub(crate) log_level: LogLevel,
     pub(crate) log_format: LogFormat,
     pub(crate) log_outputs: BTreeSet<LogOutput>,
@@ -266,6 +267,7 @@ impl ServerConfig {
         config.force_new_cluster = self.force_new_cluster;
         config.reserve_bytes = self.reserve_bytes;
         config.timing = self.timing;
+        config.leader_priority = self.leader_priority;
         config
     }
 }

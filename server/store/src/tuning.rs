@@ -129,7 +129,7 @@ quorate_core::tuning! {
 
     /// The operations that involve all members.
     pub(crate) const FANOUT: FanoutTuning = "fanout" {
-        /// The timeout for each member. A hung member delays the query by this much.
+        /// The timeout for each member, besides round trips. A hung member delays the query by this much.
         member_timeout: Duration = secs(1), drawn ms(800)..=ms(1_200);
         /// How long a member waits for its read and its disk in a health report. Shorter than `member_timeout`.
         health_probe_timeout: Duration = ms(600), drawn ms(400)..=ms(700);

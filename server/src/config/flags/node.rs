@@ -152,6 +152,10 @@ pub(crate) struct CommonArgs {
           value_parser = clap::value_parser!(u64).range(1..=600_000))]
     election_timeout_max_ms: u64,
 
+    /// A leader hands over to a healthy voter with a higher priority; may be negative
+    #[arg(long, env = "QUORATE_LEADER_PRIORITY", value_name = "N", default_value_t = 0, allow_negative_numbers = true)]
+    leader_priority: i32,
+
     /// Least severe level that is logged; the log goes to stderr
     #[arg(long, env = "QUORATE_LOG_LEVEL", value_name = "LEVEL", ignore_case = true, default_value = "info")]
     log_level: LogLevel,
@@ -240,6 +244,7 @@ impl CommonArgs {
             reserve_bytes: self.reserve_mib << 20,
             memory_limit_bytes: self.memory_limit_mib.map(|mib| mib << 20),
             timing,
+            leader_priority: self.leader_priority,
             log_level: self.log_level,
             log_format: self.log_format,
             log_outputs: [LogOutput::Stderr].into(),

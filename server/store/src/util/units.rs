@@ -26,6 +26,15 @@ pub fn age(seconds: u64) -> String {
     format!("{} {unit}", seconds / length)
 }
 
+/// "0.4 ms", "250 ms", "12 s".
+pub fn latency(duration: Duration) -> String {
+    match duration.as_millis() {
+        0..10 => format!("{:.1} ms", duration.as_secs_f64() * 1_000.0),
+        ms @ 10..10_000 => format!("{ms} ms"),
+        _ => format!("{} s", duration.as_secs()),
+    }
+}
+
 /// Formats a lease id as the REST API and the diagnostics show it.
 pub fn lease_text(id: i64) -> String {
     format!("{id:016x}")
@@ -40,5 +49,7 @@ mod tests {
         assert_eq!([0, u64::MAX].map(date), ["1970-01-01T00:00:00Z", "9999-12-31T23:59:59Z"]);
         assert_eq!([0, 1023, 1536, 5 << 30].map(bytes), ["0 B", "1023 B", "1.5 KiB", "5.0 GiB"]);
         assert_eq!([0, 119, 120, 100_000, 200_000].map(age), ["0 s", "119 s", "2 min", "27 h", "2 days"]);
+        let latencies = [420, 10_000, 9_999_999, 75_000_000].map(Duration::from_micros).map(latency);
+        assert_eq!(latencies, ["0.4 ms", "10 ms", "9999 ms", "75 s"]);
     }
 }

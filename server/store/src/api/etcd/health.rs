@@ -61,8 +61,12 @@ pub(super) async fn get(State(store): State<Service>, uri: Uri) -> Response {
 async fn check(store: &Service, query: &str) -> Result<(), String> {
     let has = |name: &str, value: &str| query.split('&').any(|pair| pair.split_once('=') == Some((name, value)));
     let consistency = if has("serializable", "true") { Consistency::Stale } else { Consistency::Linearizable };
-    if consistency == Consistency::Linearizable && !store.node().has_leader() {
-        return Err("RAFT NO LEADER".to_owned());
+    if consistency == Consistency::Linearizable {
+        // Unlike in etcd, the read below succeeds without any disk.
+        store.node().check_disks().map_err(|why| format!("DISK STALLED: {why}"))?;
+        if !store.node().has_leader() {
+            return Err("RAFT NO LEADER".to_owned());
+        }
     }
     if store.node().is_in_wrong_cluster() {
         return Err("WRONG CLUSTER: other nodes of this node's list are in another cluster".to_owned());

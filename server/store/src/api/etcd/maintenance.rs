@@ -1,6 +1,7 @@
 //! etcd's `Maintenance` service: status, alarms, hashes, snapshots, leadership transfer and defragmentation.
 
 use quorate::Consistency;
+use quorate::Reason;
 use quorate_kv::Alarm;
 
 use super::messages::{
@@ -72,6 +73,8 @@ async fn alarm(store: Service, request: AlarmRequest) -> Result<AlarmResponse, E
         ACTIVATE => Vec::from_iter(audit("alarm raise").finish_with(store.raise_alarm(alarm)).await?),
         DEACTIVATE => Vec::from_iter(audit("alarm disarm").finish_with(store.disarm_alarm(alarm)).await?),
         _ => {
+            // etcd lists alarms through its log, and `etcdctl endpoint health` relies on that to detect hung disks.
+            store.node().check_disks().map_err(|why| Error::NotApplied(Reason::NotReady(why)))?;
             let all = store.alarms(&store.freshest_view().await?)?;
             all.into_iter().filter(|alarm| kind == 0 || alarm.kind == kind).collect()
         }

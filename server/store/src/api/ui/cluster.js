@@ -2,7 +2,7 @@
 
 import { download, url } from './api.js';
 import { badge, card, h, show, table } from './dom.js';
-import { bytes, count, plural, seconds, time } from './format.js';
+import { bytes, count, millis, plural, seconds, time } from './format.js';
 import { VERDICTS, consistency, onHealth, pageOf } from './health.js';
 import { isRoot } from './session.js';
 
@@ -57,11 +57,12 @@ function members(health) {
       [badge(ROLE_TONES[member.role] ?? 'none', member.role), !member.voter && h('small', 'has no vote')],
       member.lag_entries == null ? '–' : `${count(member.lag_entries)} ${member.lag_entries === 1 ? 'entry' : 'entries'}`,
       member.in_memory ? 'in memory' : disk(member.disk),
+      latencies(member),
       safety(member.if_stopped),
       safety(member.if_lost),
     ],
   }));
-  return h('div', { id: 'members' }, table(['Node', 'Role', 'Behind by', 'Disk', 'If I stop it', 'If its disk is lost'], rows, 'This node is not a member yet.'));
+  return h('div', { id: 'members' }, table(['Node', 'Role', 'Behind by', 'Disk', 'Latency', 'If I stop it', 'If its disk is lost'], rows, 'This node is not a member yet.'));
 }
 
 function name(member, own) {
@@ -81,6 +82,17 @@ function disk(disk) {
     `${bytes(free_bytes)} free`,
     total_bytes > 0 && gauge(total_bytes - free_bytes, total_bytes, `Used of ${bytes(total_bytes)}`),
     h('small', `${bytes(data_bytes)} of data`),
+  ];
+}
+
+/** A sync in flight that has waited longer than the last ones is the better estimate. */
+function latencies({ sync, round_trips_us }) {
+  const links = Object.entries(round_trips_us ?? {}).map(([to, us]) => h('small', `${millis(us / 1000)} to ${to}`));
+  if (!sync && !links.length) return '–';
+  return [
+    sync?.stalled && [badge('bad', 'stalled'), ' '],
+    sync && `${millis(Math.max(sync.latency_us, sync.waiting_us) / 1000)} per sync`,
+    links,
   ];
 }
 

@@ -72,6 +72,8 @@ fn storage(page: &mut MetricsPage<'_>, metrics: &Metrics) -> fmt::Result {
     page.gauge(&["quorate_log_unflushed_bytes"], "Entries that are not durable yet.", metrics.log_unflushed_bytes)?;
     let names = ["quorate_log_flush_duration_seconds", "etcd_disk_wal_fsync_duration_seconds"];
     page.histogram(&names, "Writing and syncing a batch of the log.", &metrics.log_flushes)?;
+    let waiting = metrics.disk.map_or(0.0, |disk| disk.waiting.as_secs_f64());
+    page.one(&["quorate_log_sync_wait_seconds"], "How long the sync in flight has waited.", ConstGauge::new(waiting))?;
     page.histogram(&["quorate_apply_duration_seconds"], "Applying a batch of entries.", &metrics.applies)?;
     page.gauge(&["quorate_store_dirty_bytes"], "Applied, and not in the state's file yet.", metrics.store_dirty_bytes)?;
     let names = ["quorate_store_commit_duration_seconds", "etcd_disk_backend_commit_duration_seconds"];
@@ -88,6 +90,7 @@ fn members(page: &mut MetricsPage<'_>, cluster: &ClusterStatus) -> fmt::Result {
     mark("quorate_member_voter", "1 if it votes.", &|it| it.voter)?;
     mark("quorate_member_unreachable", "1 if it is unreachable.", &|it| it.status == NodeStatus::Unreachable)?;
     mark("quorate_member_disk_full", "1 if its disk is full.", &|it| cluster.disk_full.contains(&it.id))?;
+    mark("quorate_member_disk_stalled", "1 if its disk is stalled.", &|it| cluster.disk_stalled.contains(&it.id))?;
     mark("quorate_member_too_slow", "1 if it cannot keep up.", &|it| cluster.too_slow.contains(&it.id))?;
     mark("quorate_member_state_differs", "1 if its state is not this node's.", &|it| cluster.differ.contains(&it.id))
 }

@@ -4,6 +4,7 @@
 //! While authentication is enabled, a query is signed like a command.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft_rt::Instant;
 use quorate::inside::{FanoutError, Moment};
@@ -14,6 +15,9 @@ use serde::de::DeserializeOwned;
 
 use crate::service::Service;
 use crate::tuning::FANOUT;
+
+/// The round trips of a linearizable read at a loaded follower.
+const READ_ROUND_TRIPS: u32 = 6;
 
 /// A kind of fanout query.
 #[derive(Clone, Copy)]
@@ -68,6 +72,16 @@ impl Service {
         });
     }
 
+    /// How much longer a linearizable read may take here than between close nodes.
+    pub(crate) fn read_allowance(&self) -> Duration {
+        self.round_trip() * READ_ROUND_TRIPS
+    }
+
+    /// The longest round trip to a member that responds.
+    fn round_trip(&self) -> Duration {
+        self.node.metrics().peers.values().filter_map(|peer| peer.last_round_trip).max().unwrap_or_default()
+    }
+
     /// Queries every member, and this node even if it is not a member. The responses are sorted by name.
     pub(crate) async fn fan_out<A: DeserializeOwned>(
         &self,
@@ -75,7 +89,8 @@ impl Service {
         query: impl Serialize,
     ) -> Vec<MemberResponse<A>> {
         let query = encode(&query).expect("a query has only string keys");
-        let timeout = FANOUT.member_timeout.get();
+        // The member may need as long for a read, after the query has reached it.
+        let timeout = FANOUT.member_timeout.get() + self.round_trip() * (READ_ROUND_TRIPS + 1);
         let started = Moment::now();
         let responses = self.node.fanout_query(topic.name, self.signed(query), timeout).await;
         FANOUT.member_timeout.record(started.elapsed() >= timeout);

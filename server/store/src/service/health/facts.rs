@@ -1,15 +1,26 @@
 //! The inputs of the health evaluation, and the quorum arithmetic on them.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use quorate::{MissingPeer, NodeId, NodeStatus};
 use quorate_core::Membership;
 use quorate_kv::{Alarm, LastBackup};
 
+use super::response::SyncStatus;
 use crate::service::host::{CertValidity, VolumeSpace};
 
 /// The version shown for a member that does not support fanout queries.
 pub(super) const OLDER_VERSION: &str = "older version";
 /// A disk with more free space is not nearly full, unless the data is larger.
 const AMPLE_FREE_BYTES: u64 = 2 << 30;
+/// A disk is slow from this latency on, or while a single sync has waited this long.
+const SLOW_SYNC: Duration = Duration::from_millis(300);
+const SLOW_WAIT: Duration = Duration::from_secs(1);
+/// A write may wait for two syncs. With a slower disk in the quorum, it is at risk of the default request timeout.
+const SYNC_MAX: Duration = Duration::from_secs(2);
+/// A process is starved if a timer was this late.
+const STARVED_PAUSE: Duration = Duration::from_millis(250);
 
 /// The cluster as one node sees it.
 #[derive(Clone, Debug, Default)]
@@ -18,7 +29,7 @@ pub(super) struct ClusterFacts {
     pub(super) node: String,
     /// Why the node is not a member, if so.
     pub(super) not_member: Option<String>,
-    /// Whether a quorum has just confirmed a leader.
+    /// Whether a quorum follows a leader.
     pub(super) has_leader: bool,
     pub(super) membership: Membership,
     /// Sorted by name.
@@ -46,14 +57,22 @@ pub(super) struct MemberFacts {
     pub(super) lag_entries: Option<u64>,
     pub(super) space: Option<VolumeSpace>,
     pub(super) certificates: Vec<CertValidity>,
+    /// `None` in memory, or if unknown.
+    pub(super) sync: Option<SyncStatus>,
+    /// To each member that has responded to its last ping.
+    pub(super) round_trips_us: BTreeMap<NodeId, u64>,
+    /// The longest recent time without CPU.
+    pub(super) pause: Duration,
     pub(super) is_full: bool,
     pub(super) is_too_slow: bool,
     /// Whether the member failed to apply in time what was committed at the query.
     pub(super) is_behind: bool,
     /// Whether the member's state differs from that of the others.
     pub(super) has_diverged: bool,
-    /// Why the member does not respond.
+    /// Why the member does not respond, neither to the observing node nor to others.
     pub(super) unreachable: Option<String>,
+    /// Whether it responds only to others, so that little is known about it.
+    pub(super) is_indirect: bool,
     /// The members that do not respond to its pings.
     pub(super) unreachable_peers: Vec<NodeId>,
     /// Why the member serves no clients.
@@ -74,7 +93,26 @@ impl MemberFacts {
     pub(super) fn is_healthy(&self) -> bool {
         self.is_reachable()
             && self.unready.is_none()
-            && !(self.is_full || self.is_too_slow || self.is_behind || self.has_diverged)
+            && self.sync.is_none_or(|sync| sync.expected() <= SYNC_MAX)
+            && !(self.is_indirect || self.is_full || self.is_too_slow || self.is_behind || self.has_diverged)
+    }
+
+    pub(super) fn is_stalled(&self) -> bool {
+        self.is_reachable() && self.sync.is_some_and(|sync| sync.stalled)
+    }
+
+    /// The member's syncs, if they are slow.
+    pub(super) fn slow_sync(&self) -> Option<SyncStatus> {
+        self.sync.filter(|sync| Duration::from_micros(sync.latency_us) >= SLOW_SYNC || sync.expected() >= SLOW_WAIT)
+    }
+
+    pub(super) fn is_starved(&self) -> bool {
+        self.pause >= STARVED_PAUSE
+    }
+
+    /// Whether each of the two members responds to the pings of the other.
+    pub(super) fn is_linked_to(&self, other: &Self) -> bool {
+        !self.unreachable_peers.contains(&other.id) && !other.unreachable_peers.contains(&self.id)
     }
 
     /// Less than a tenth is free, unless that is still ample for a large disk with little data.
@@ -117,9 +155,14 @@ impl ClusterFacts {
     /// Whether another voter could lead: it forms a quorum with the healthy voters that it is connected to.
     pub(super) fn survives_without(&self, gone: &MemberFacts) -> bool {
         let is_left = |member: &MemberFacts| member.id != gone.id && member.is_healthy();
-        let reaches = |from: &MemberFacts, to: &MemberFacts| !from.unreachable_peers.contains(&to.id);
-        let are_linked = |a: &MemberFacts, b: &MemberFacts| reaches(a, b) && reaches(b, a);
-        self.voters(is_left).into_iter().any(|next| self.has_quorum(|other| is_left(other) && are_linked(next, other)))
+        let could_lead = |next: &MemberFacts| self.has_quorum(|other| is_left(other) && next.is_linked_to(other));
+        self.voters(is_left).into_iter().any(could_lead)
+    }
+
+    /// Whether some disks are stalled, and the other reachable voters are not a quorum.
+    pub(super) fn waits_for_disks(&self) -> bool {
+        !self.voters(MemberFacts::is_stalled).is_empty()
+            && !self.has_quorum(|member| member.is_reachable() && !member.is_stalled())
     }
 
     /// How many more voters may fail, whichever they are.

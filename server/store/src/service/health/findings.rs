@@ -7,9 +7,9 @@ use quorate_kv::Alarm;
 
 use super::certificates;
 use super::facts::{ClusterFacts, MemberFacts, is_in_other_cluster, names};
-use super::response::HealthFinding;
 use super::response::HealthStatus::{self, AtRisk, Degraded, Down, Healthy};
-use crate::util::units::bytes;
+use super::response::{HealthFinding, SyncStatus};
+use crate::util::units::{bytes, latency};
 
 /// The status from each percentage of the quota on.
 const QUOTA_THRESHOLDS: [(u64, HealthStatus); 3] = [(100, Down), (95, AtRisk), (80, Degraded)];
@@ -90,6 +90,9 @@ fn quorum(facts: &ClusterFacts) -> Option<HealthFinding> {
              If their disks are lost permanently, see \"Recover from a disaster\" in the manual."
         );
         Some(finding(Down, reason, step))
+    } else if facts.waits_for_disks() {
+        let stalled = names(&facts.voters(MemberFacts::is_stalled));
+        Some(finding(Down, format!("No write can commit: the disk of {stalled} is stalled."), CHECK_DISK))
     } else if !facts.has_leader {
         let step = "Run `quorate status` again: an election takes seconds. If it lasts, check the network between all \
                     voters, and their logs.";
@@ -105,6 +108,36 @@ fn quorum(facts: &ClusterFacts) -> Option<HealthFinding> {
 
 const FREE_SPACE: &str = "Free space there, or make the volume larger, and check with `quorate status`. Delete nothing \
                           in the data directory.";
+
+const CHECK_DISK: &str = "Check that volume with `iostat -x` and `dmesg`, and move other programs off it. Restarting the \
+                          node does not help.";
+const CHECK_LINK: &str = "If it lasts, check the network between them. `quorate member list` at that member says why.";
+const CHECK_CPU: &str =
+    "Check the CPU limit and the swapping of that process with `top`, and move other programs away.";
+
+fn slow_disk(name: &str, sync: SyncStatus) -> String {
+    let took = latency(sync.expected());
+    if sync.stalled {
+        format!("The disk of {name} is stalled: a sync has taken {took}.")
+    } else {
+        format!("The disk of {name} is slow: a sync takes {took}.")
+    }
+}
+
+fn starved(member: &MemberFacts) -> String {
+    format!("The process of {} has had no CPU time for up to {}.", member.name, latency(member.pause))
+}
+
+/// Why a member is not ready or is behind, if the cause is known, with the next step.
+fn cause_of_delay(facts: &ClusterFacts, member: &MemberFacts) -> Option<(String, String)> {
+    let leader = facts.leader()?;
+    if !member.is_linked_to(leader) {
+        let reason = format!("The link between {} and the leader, {}, is broken.", member.name, leader.name);
+        return Some((reason, CHECK_LINK.to_owned()));
+    }
+    let cause = [member, leader].into_iter().find(|it| it.is_starved())?;
+    Some((format!("{} is slow. {}", member.name, starved(cause)), CHECK_CPU.to_owned()))
+}
 
 /// Why a member is not [healthy](MemberFacts::is_healthy).
 fn member_finding(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFinding> {
@@ -122,6 +155,9 @@ fn member_finding(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFi
         let step =
             format!("Start {name} again. If it is lost, run `quorate member remove {name}`, and add a new node.");
         (format!("{name} does not respond ({why})."), step)
+    } else if member.is_indirect {
+        let node = &facts.node;
+        (format!("{name} responds to other members, but not to {node}."), CHECK_LINK.to_owned())
     } else if member.has_diverged {
         let step = format!(
             "Run `quorate backup FILE` at {name} and at another node, and report this bug. Then run `quorate member \
@@ -130,9 +166,16 @@ fn member_finding(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFi
         return Some(finding(AtRisk, format!("The state of {name} differs from that of other members."), step));
     } else if member.is_full {
         (format!("The disk of {name} is full."), FREE_SPACE.to_owned())
-    } else if !facts.has_leader {
-        // Without a leader, no member is ready.
+    } else if let Some(sync) = member.slow_sync() {
+        if member.is_healthy() || facts.waits_for_disks() {
+            return Some(finding(Degraded, slow_disk(name, sync), CHECK_DISK));
+        }
+        (slow_disk(name, sync), CHECK_DISK.to_owned())
+    } else if !facts.has_leader || facts.waits_for_disks() {
+        // Then no member is ready.
         return None;
+    } else if let Some(cause) = cause_of_delay(facts, member).filter(|_| member.unready.is_some() || member.is_behind) {
+        cause
     } else if member.is_too_slow {
         let step = format!("Give {name} a faster disk or network, or write less: `quorate clients` shows who writes.");
         (format!("{name} cannot keep up with what is written."), step)
@@ -160,9 +203,8 @@ fn member_finding(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFi
 fn broken_links(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFinding> {
     let missed = Some(facts.unreachable_from(member)).filter(|missed| !missed.is_empty())?;
     let is_needed = facts.voters(|_| true).len() > 2 && facts.fault_tolerance() == 0;
-    let step = "If it lasts, check the network between them. `quorate member list` at that member says why.";
     let reason = format!("{} does not reach {}.", member.name, names(&missed));
-    Some(finding(if is_needed { AtRisk } else { Degraded }, reason, step))
+    Some(finding(if is_needed { AtRisk } else { Degraded }, reason, CHECK_LINK))
 }
 
 fn low_disk_space(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFinding> {
@@ -226,7 +268,7 @@ fn topology(facts: &ClusterFacts) -> Option<HealthFinding> {
     }
 }
 
-/// Observations that may be intentional.
+/// Observations that may be intentional, or have done no harm.
 fn hints(facts: &ClusterFacts) -> Vec<HealthFinding> {
     let mut hints = Vec::new();
     if facts.has_quorum(|member| facts.is_in_memory(member)) {
@@ -234,6 +276,9 @@ fn hints(facts: &ClusterFacts) -> Vec<HealthFinding> {
         let reason = format!("Writes may be only in the memory of {in_memory}: a stop loses them.");
         let step = "To keep them, run `quorate backup FILE`, and restore it on nodes with a data directory.";
         hints.push(finding(Healthy, reason, step));
+    }
+    for member in facts.members.iter().filter(|member| member.is_starved()) {
+        hints.push(finding(Healthy, starved(member), CHECK_CPU));
     }
     let older = facts.outdated();
     if !older.is_empty() {

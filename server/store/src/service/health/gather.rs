@@ -1,21 +1,25 @@
 //! Each member's health report, and how the reports become [`ClusterFacts`].
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
 use quorate::inside::{FanoutError, Runtime};
-use quorate::{ClusterStatus, Consistency, MemberStatus, NodeId, NodeStatus};
+use quorate::{ClusterStatus, Consistency, DiskLatency, MemberStatus, NodeId, NodeStatus, PeerMetrics};
 use quorate_core::{Observation, classify};
 use quorate_kv::{LastBackup, MemberRegistry};
 use serde::{Deserialize, Serialize};
 
 use super::facts::{ClusterFacts, MemberFacts, OLDER_VERSION};
+use super::response::SyncStatus;
 use crate::service::Service;
 use crate::service::cluster::{FanoutTopic, MemberResponse};
 use crate::service::host::{CertValidity, VolumeSpace};
 use crate::tuning::FANOUT;
 
 pub(super) const TOPIC: FanoutTopic = FanoutTopic { name: "health", needs_root: false };
+/// Every member has missed a ping of a stopped node by then: the interval of pings, their timeout, and a margin.
+const ALL_PINGS_FAIL_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -23,6 +27,8 @@ pub(super) struct MemberReport {
     version: String,
     /// Whether a linearizable read just succeeded: then a quorum follows a leader, and this member is up to date.
     has_read: bool,
+    /// Whether this member leads, and a quorum has recently responded to it.
+    leads_quorum: bool,
     unready: Option<String>,
     term: u64,
     leader: Option<u64>,
@@ -32,6 +38,10 @@ pub(super) struct MemberReport {
     matched: Vec<(u64, u64)>,
     /// The members that did not respond to the last ping.
     misses: Vec<u64>,
+    /// The others, each with its round trip.
+    round_trips_us: Vec<(u64, u64)>,
+    sync: Option<SyncStatus>,
+    pause_us: u64,
     is_full: bool,
     space: Option<VolumeSpace>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -48,7 +58,8 @@ impl Service {
             if !self.node.has_leader() {
                 return false;
             }
-            let read = Runtime::timeout(timeout, self.node.read(Consistency::Linearizable)).await;
+            let read =
+                Runtime::timeout(timeout + self.read_allowance(), self.node.read(Consistency::Linearizable)).await;
             FANOUT.health_probe_timeout.record(read.is_err());
             matches!(read, Ok(Ok(_)))
         };
@@ -76,9 +87,11 @@ impl Service {
         // A new leader knows nothing about a member that it has not reached.
         let matched =
             metrics.peers.iter().filter_map(|(id, peer)| Some((id.0, peer.matched_index.filter(|at| *at > 0)?)));
+        let round_trips = metrics.peers.iter().filter_map(|(id, peer)| Some((id.0, micros(peer.last_round_trip?))));
         MemberReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             has_read,
+            leads_quorum: leadership.is_local && self.node.has_leader(),
             unready: self.node.health().ready.err(),
             term: leadership.term,
             leader: leadership.leader.map(|id| id.0),
@@ -86,6 +99,9 @@ impl Service {
             applied_index: metrics.applied_index,
             matched: matched.collect(),
             misses: self.node.cluster().unreachable.keys().map(|id| id.0).collect(),
+            round_trips_us: round_trips.collect(),
+            sync: metrics.disk.map(sync_status),
+            pause_us: micros(metrics.longest_pause),
             is_full: self.node.disk_full(),
             space,
             certificates,
@@ -96,17 +112,22 @@ impl Service {
     pub(super) fn cluster_facts(&self, responses: Vec<MemberResponse<MemberReport>>) -> ClusterFacts {
         let cluster = self.node.cluster();
         let membership = self.node.membership();
-        let reports = MemberReports(responses.into_iter().map(|response| (response.id, response.result)).collect());
+        let responses = responses.into_iter().map(|response| (response.id, response.result)).collect();
+        let reports = MemberReports { responses, pings: self.node.metrics().peers };
         let observed = cluster.nodes.iter().map(|member| {
             let reachable = reports.why_unreachable(member, &cluster).is_none();
             (member.id, Observation { reachable, candidate: member.status == NodeStatus::Candidate })
         });
-        let leader = reports.newest().and_then(|newest| newest.leader.map(NodeId)).or(cluster.leader);
-        let has_leader = reports.newest().is_some();
+        let observed: BTreeMap<_, _> = observed.collect();
+        // A slow cluster may complete no read in time. But a leader takes a while to notice that its quorum is gone.
+        let has_quorum = membership.has_quorum(|id| observed.get(&id).is_some_and(|it| it.reachable));
+        let newest = reports.newest().or_else(|| reports.of_leader().filter(|_| has_quorum));
+        let leader = newest.and_then(|newest| newest.leader.map(NodeId)).or(cluster.leader);
+        let has_leader = newest.is_some();
         // This node compares the others with itself. If most of them differ, this node is the outlier.
         let is_outlier = membership.has_quorum(|id| cluster.differ.contains(&id)) && !cluster.differ.is_empty();
         let mut members = Vec::new();
-        for member in classify(&membership, leader.filter(|_| has_leader), &observed.collect()) {
+        for member in classify(&membership, leader.filter(|_| has_leader), &observed) {
             let id = member.id;
             let has_diverged = if is_outlier { id == cluster.node_id } else { cluster.differ.contains(&id) };
             members.push(MemberFacts { has_diverged, ..reports.member(member, &cluster) });
@@ -125,7 +146,7 @@ impl Service {
             has_leader,
             membership,
             members,
-            term: reports.newest().map_or(cluster.term, |newest| newest.term),
+            term: newest.map_or(cluster.term, |newest| newest.term),
             missing: cluster.missing,
             revision: quorate_kv::revision(&state),
             used_bytes: usage.used_bytes,
@@ -137,12 +158,23 @@ impl Service {
     }
 }
 
-/// The responses of the queried members.
-struct MemberReports(BTreeMap<NodeId, Result<MemberReport, FanoutError>>);
+fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}
+
+fn sync_status(disk: DiskLatency) -> SyncStatus {
+    SyncStatus { latency_us: micros(disk.sync), waiting_us: micros(disk.waiting), stalled: disk.is_stalled }
+}
+
+/// The responses of the queried members, and what this node knows from its pings.
+struct MemberReports {
+    responses: BTreeMap<NodeId, Result<MemberReport, FanoutError>>,
+    pings: BTreeMap<NodeId, PeerMetrics>,
+}
 
 impl MemberReports {
     fn all(&self) -> impl Iterator<Item = &MemberReport> {
-        self.0.values().flatten()
+        self.responses.values().flatten()
     }
 
     /// The report with the newest knowledge of the leader; `None` if no member could read.
@@ -150,9 +182,26 @@ impl MemberReports {
         self.all().filter(|report| report.has_read).max_by_key(|report| report.term)
     }
 
+    /// The report of a member that leads a quorum.
+    fn of_leader(&self) -> Option<&MemberReport> {
+        self.all().filter(|report| report.leads_quorum).max_by_key(|report| report.term)
+    }
+
+    /// Whether a member that has not responded to the query is known to run: another has just read through it, or still
+    /// gets responses to its pings.
+    fn is_indirect(&self, id: NodeId) -> bool {
+        if !matches!(self.responses.get(&id), Some(Err(FanoutError::Unreachable(_)))) {
+            return false;
+        }
+        let leads = self.newest().is_some_and(|newest| newest.leader == Some(id.0));
+        let is_long_silent = self.pings.get(&id).is_some_and(|peer| peer.silent_for > ALL_PINGS_FAIL_WITHIN);
+        let reaches = |report: &MemberReport| report.round_trips_us.iter().any(|(peer, _)| *peer == id.0);
+        leads || (is_long_silent && self.all().any(reaches))
+    }
+
     fn why_unreachable(&self, member: &MemberStatus, cluster: &ClusterStatus) -> Option<String> {
-        match self.0.get(&member.id) {
-            Some(Err(FanoutError::Unreachable(why))) => Some(why.clone()),
+        match self.responses.get(&member.id) {
+            Some(Err(FanoutError::Unreachable(why))) if !self.is_indirect(member.id) => Some(why.clone()),
             Some(_) => None,
             None => cluster.unreachable.get(&member.id).cloned(),
         }
@@ -160,7 +209,7 @@ impl MemberReports {
 
     /// How many committed entries a member has not applied; without its report, how many it has not received.
     fn lag_entries(&self, id: NodeId) -> Option<u64> {
-        if let Some(Ok(report)) = self.0.get(&id) {
+        if let Some(Ok(report)) = self.responses.get(&id) {
             let committed = self.all().map(|report| report.committed_index).max()?;
             return Some(committed.saturating_sub(report.applied_index));
         }
@@ -172,8 +221,8 @@ impl MemberReports {
     fn member(&self, member: MemberStatus, cluster: &ClusterStatus) -> MemberFacts {
         let id = member.id;
         let lag_entries = self.lag_entries(member.id);
-        let report = self.0.get(&id).and_then(|response| response.as_ref().ok());
-        let (version, unready) = match self.0.get(&id) {
+        let report = self.responses.get(&id).and_then(|response| response.as_ref().ok());
+        let (version, unready) = match self.responses.get(&id) {
             Some(Ok(report)) => (Some(report.version.clone()), report.unready.clone()),
             Some(Err(FanoutError::OlderVersion)) => (Some(OLDER_VERSION.to_owned()), None),
             Some(Err(FanoutError::Rejected(why))) => (None, Some(why.clone())),
@@ -185,6 +234,8 @@ impl MemberReports {
         };
         // Members announce their client addresses in ping responses.
         let known = cluster.nodes.iter().find(|known| known.id == id).unwrap_or(&member);
+        let pinged_disk = self.pings.get(&id).and_then(|peer| peer.last_round_trip.and(peer.disk));
+        let round_trips = report.iter().flat_map(|report| &report.round_trips_us);
         MemberFacts {
             id,
             role: member.status,
@@ -193,6 +244,10 @@ impl MemberReports {
             lag_entries,
             space: report.and_then(|report| report.space),
             certificates: report.map(|report| report.certificates.clone()).unwrap_or_default(),
+            sync: report.map_or_else(|| pinged_disk.map(sync_status), |report| report.sync),
+            round_trips_us: round_trips.map(|(peer, round_trip_us)| (NodeId(*peer), *round_trip_us)).collect(),
+            pause: Duration::from_micros(report.map_or(0, |report| report.pause_us)),
+            is_indirect: self.is_indirect(id),
             is_full: report.map_or_else(|| cluster.disk_full.contains(&id), |report| report.is_full),
             is_too_slow: cluster.too_slow.contains(&id),
             is_behind,

@@ -18,7 +18,9 @@ mod tests;
 
 pub use self::response::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety};
 
-use self::facts::ClusterFacts;
+use std::collections::BTreeMap;
+
+use self::facts::{ClusterFacts, MemberFacts};
 use self::gather::TOPIC;
 use self::response::{DiskStatus, QuotaStatus};
 use super::Service;
@@ -57,6 +59,8 @@ fn evaluate(facts: &ClusterFacts) -> ClusterHealth {
         lag_entries: member.lag_entries,
         in_memory: facts.is_in_memory(member),
         disk: member.space.map(|space| DiskStatus { space, full: member.is_full }),
+        sync: member.sync,
+        round_trips_us: round_trips_us(facts, member),
         if_stopped: safety::if_stopped(facts, member),
         if_lost: safety::if_lost(facts, member),
     });
@@ -81,4 +85,8 @@ fn evaluate(facts: &ClusterFacts) -> ClusterHealth {
         upgrade: safety::upgrade(facts),
         findings,
     }
+}
+
+fn round_trips_us(facts: &ClusterFacts, from: &MemberFacts) -> BTreeMap<String, u64> {
+    facts.members.iter().filter_map(|to| Some((to.name.clone(), *from.round_trips_us.get(&to.id)?))).collect()
 }

@@ -1,5 +1,8 @@
 //! The response of `GET /cluster/health`, documented in `docs/src/how-to/status.md`.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::service::host::VolumeSpace;
@@ -57,6 +60,11 @@ pub struct MemberHealth {
     pub lag_entries: Option<u64>,
     pub in_memory: bool,
     pub disk: Option<DiskStatus>,
+    #[serde(default)]
+    pub sync: Option<SyncStatus>,
+    /// By the name of each other member that has responded to this member's last ping.
+    #[serde(default)]
+    pub round_trips_us: BTreeMap<String, u64>,
     /// Whether the cluster stays available if this member is stopped now.
     pub if_stopped: Safety,
     /// Whether all acknowledged writes and a quorum survive if its disk is lost now.
@@ -78,6 +86,22 @@ pub struct DiskStatus {
     #[serde(flatten)]
     pub space: VolumeSpace,
     pub full: bool,
+}
+
+/// A member's [`quorate::DiskLatency`].
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SyncStatus {
+    pub latency_us: u64,
+    pub waiting_us: u64,
+    pub stalled: bool,
+}
+
+impl SyncStatus {
+    /// How long the next sync will probably take.
+    pub fn expected(&self) -> Duration {
+        Duration::from_micros(self.latency_us.max(self.waiting_us))
+    }
 }
 
 /// Whether an operation is safe, and why.

@@ -1,12 +1,14 @@
 //! Table-driven tests of the health evaluation.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use quorate::{Member, MissingPeer, NodeId, NodeStatus};
 use quorate_kv::{Alarm, LastBackup};
 
 use super::HealthStatus::{AtRisk, Degraded, Down, Healthy};
 use super::facts::{ClusterFacts, MemberFacts, OLDER_VERSION};
+use super::response::SyncStatus;
 use super::{ClusterHealth, HealthStatus, evaluate};
 use crate::service::{CertValidity, VolumeSpace};
 
@@ -14,7 +16,8 @@ const GIB: u64 = 1 << 30;
 
 /// One word per member, starting with the leader n1. `v`: voter, `l`: learner, `o`/`n`: voter only in the old/new part
 /// of a joint configuration. Suffixes: `x` unreachable, `u` not ready, `b` behind, `s` too slow, `d` diverged, `f`
-/// nearly full, `F` full, `m` in memory, `a`/`A` older version, `w` data lost, a digit: a member it cannot reach.
+/// nearly full, `F` full, `m` in memory, `a`/`A` older version, `w` data lost, a digit: a member it cannot reach,
+/// `k`/`K` slow/very slow disk, `h` hung disk, `p` starved process, `i` reached only by others.
 fn cluster(words: &str) -> ClusterFacts {
     let mut facts = ClusterFacts { node: "n1".to_owned(), has_leader: true, ..ClusterFacts::default() };
     let mut old = BTreeSet::new();
@@ -39,6 +42,14 @@ fn cluster(words: &str) -> ClusterFacts {
                 data_bytes: GIB,
             }),
             certificates: Vec::new(),
+            sync: Some(SyncStatus {
+                latency_us: [('k', 500_000), ('K', 2_500_000)].into_iter().find(|it| has(it.0)).map_or(900, |it| it.1),
+                waiting_us: if has('h') { 12_000_000 } else { 0 },
+                stalled: has('h'),
+            }),
+            round_trips_us: BTreeMap::new(),
+            pause: Duration::from_millis(if has('p') { 450 } else { 5 }),
+            is_indirect: has('i'),
             is_full: has('F'),
             is_too_slow: has('s'),
             is_behind: has('b'),
@@ -112,6 +123,17 @@ fn member_states_determine_health_status_and_safe_operations() {
         ("v v vF", AtRisk, 0, "--+", "+++", false, "disk of n3 is full"),
         ("v vF vF", Down, 0, "---", "+++", false, "disk of n2 and n3"),
         ("v vF vx", Down, 0, "---", "--+", false, "disk of n2."),
+        ("v v vk", Degraded, 1, "+++", "+++", true, "The disk of n3 is slow: a sync takes 500 ms."),
+        ("vk vk vk", Degraded, 1, "+++", "+++", true, "disk of n1 is slow"),
+        ("v v vK", AtRisk, 0, "--+", "+++", false, "disk of n3 is slow: a sync takes 2500 ms. One more"),
+        ("v v vhu", AtRisk, 0, "--+", "+++", false, "The disk of n3 is stalled: a sync has taken 12 s."),
+        ("vu vhu vhu", Down, 0, "---", "+++", false, "No write can commit: the disk of n2 and n3 is stalled"),
+        ("vu vhu vx", Down, 0, "---", "--+", false, "the disk of n2 is stalled"),
+        ("vhu", Down, 0, "-", "-", false, "the disk of n1 is stalled"),
+        ("vp v v", Healthy, 1, "+++", "+++", true, "n1 has had no CPU time for up to 450 ms"),
+        ("vp vb v", AtRisk, 0, "-+-", "+++", false, "n2 is slow. The process of n1 has had no CPU time"),
+        ("v2 vu1 v", AtRisk, 0, "-+-", "+++", false, "The link between n2 and the leader, n1, is broken"),
+        ("v3 v vi", AtRisk, 0, "--+", "+++", false, "n3 responds to other members, but not to n1"),
         ("v v vf", Degraded, 1, "+++", "+++", true, "n3 is nearly full"),
         ("v vf vf", AtRisk, 1, "+++", "+++", true, "n2 is nearly full"),
         ("v v3 v", AtRisk, 0, "-++", "+++", false, "n2 does not reach n3"),

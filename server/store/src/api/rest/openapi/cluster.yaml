@@ -443,7 +443,7 @@ components:
         next_step: {type: string}
     MemberHealth:
       type: object
-      required: [name, id, role, voter, api_url, version, lag_entries, in_memory, disk, if_stopped, if_lost]
+      required: [name, id, role, voter, api_url, version, lag_entries, in_memory, disk, sync, round_trips_us, if_stopped, if_lost]
       properties:
         name: {type: string}
         id: {$ref: "#/components/schemas/Id"}
@@ -454,6 +454,11 @@ components:
         lag_entries: {type: [integer, "null"], format: int64}
         in_memory: {type: boolean, description: The member keeps no data on disk.}
         disk: {oneOf: [{$ref: "#/components/schemas/Disk"}, {type: "null"}]}
+        sync: {oneOf: [{$ref: "#/components/schemas/Sync"}, {type: "null"}]}
+        round_trips_us:
+          type: object
+          additionalProperties: {$ref: "common.yaml#/components/schemas/Count"}
+          description: The round trip of this member's last ping to each member that responded, by name.
         if_stopped:
           $ref: "#/components/schemas/Safety"
           description: Whether the cluster stays available if this node stops.
@@ -468,6 +473,13 @@ components:
         total_bytes: {$ref: "common.yaml#/components/schemas/Count"}
         data_bytes: {$ref: "common.yaml#/components/schemas/Count"}
         full: {type: boolean}
+    Sync:
+      type: object
+      required: [latency_us, waiting_us, stalled]
+      properties:
+        latency_us: {$ref: "common.yaml#/components/schemas/Count", description: The recent latency of a WAL sync.}
+        waiting_us: {$ref: "common.yaml#/components/schemas/Count", description: How long the sync in flight has waited.}
+        stalled: {type: boolean, description: A sync outlasts the request timeout.}
     LastBackup:
       type: object
       required: [time, age_seconds, revision, node]

@@ -1,20 +1,15 @@
 //! `quorate status`: the health of a cluster on one screen.
 
+mod reports;
+
 use std::time::Duration;
 
-use bytes::Bytes;
 use clap::Args;
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 use quorate_store::inside::responses::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety};
-use quorate_store::inside::util::units::{age, bytes};
-use tokio::time::{Instant, timeout_at};
+use quorate_store::inside::util::units::{age, bytes, latency};
 
-use crate::cli::common::{AdminError, ClientArgs, CmdResult, Colour, Console, OutputFormat, bail, code, table};
-use crate::client::{self, ClientError, Endpoint, Endpoints, RestRequest};
-
-/// How long to wait for the other nodes after one reports "down": that node may be partitioned.
-const OTHER_NODES_TIMEOUT: Duration = Duration::from_secs(2);
+use self::reports::{Report, exit_code};
+use crate::cli::common::{ClientArgs, CmdResult, Colour, Console, OutputFormat, bail, code, table};
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Exit codes: 0 healthy, 10 degraded, 11 at risk, 12 down or no node responds.
@@ -32,7 +27,7 @@ pub(crate) struct Status {
 
 impl Status {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
-        let (health, json) = best_response(&self.args.api.clone().into(), self.args.timeout).await?;
+        let Report { health, json } = reports::gather(&self.args.api.clone().into(), self.args.timeout).await?;
         let wanted = self.member.as_ref().unwrap_or(&health.node);
         let member = health.members.iter().find(|member| member.name == *wanted || member.id == *wanted);
         if member.is_none() && self.member.is_some() && !health.members.is_empty() {
@@ -45,72 +40,6 @@ impl Status {
             OutputFormat::Text => console.write(render(&health, member, console))?,
         }
         Ok(exit_code(health.verdict))
-    }
-}
-
-fn exit_code(verdict: HealthStatus) -> u8 {
-    match verdict {
-        HealthStatus::Healthy => code::OK,
-        HealthStatus::Degraded => 10,
-        HealthStatus::AtRisk => 11,
-        HealthStatus::Down => 12,
-    }
-}
-
-/// Queries all nodes concurrently, so that a hung node causes no delay.
-async fn best_response(api: &Endpoints, timeout: Duration) -> CmdResult<(ClusterHealth, Bytes)> {
-    let mut pending: FuturesUnordered<_> = api.addresses().iter().map(|node| query_node(node, timeout)).collect();
-    let mut failures: Vec<AdminError> = Vec::new();
-    let mut down = loop {
-        match pending.next().await {
-            Some(Ok(response)) if response.0.verdict == HealthStatus::Down => break response,
-            Some(Ok(response)) => return Ok(response),
-            Some(Err(failure)) => failures.push(failure),
-            None => {
-                // A node that denies access is not down, and may know better.
-                if let Some(at) = failures.iter().position(|it| it.is_auth_failure() || it.exit_code() == code::USAGE) {
-                    return Err(failures.swap_remove(at));
-                }
-                let code = failures.iter().map(AdminError::exit_code).min().unwrap_or(code::FAILED);
-                let lines: Vec<_> = failures.iter().map(AdminError::to_string).collect();
-                bail!(code, "{}; start the nodes, or set --api to one that runs", lines.join("; "));
-            }
-        }
-    };
-    let deadline = Instant::now() + OTHER_NODES_TIMEOUT;
-    while let Ok(Some(response)) = timeout_at(deadline, pending.next()).await {
-        match response {
-            Ok(better) if better.0.verdict != HealthStatus::Down => return Ok(better),
-            Ok(better) if is_from_member(&better.0) && !is_from_member(&down.0) => down = better,
-            _ => {}
-        }
-    }
-    Ok(down)
-}
-
-/// A node that has lost its data knows nothing about the cluster.
-fn is_from_member(health: &ClusterHealth) -> bool {
-    health.members.iter().any(|member| member.name == health.node)
-}
-
-async fn query_node(node: &Endpoint, timeout: Duration) -> CmdResult<(ClusterHealth, Bytes)> {
-    let down = |line: String| AdminError::new(line).with_code(exit_code(HealthStatus::Down));
-    let response = client::send(node, &RestRequest::get("/cluster/health"), timeout).await;
-    let response = response.map_err(|error| match error {
-        ClientError::Disconnected(..) => down(format!("{error} ({})", client::PEER_PORT_HINT)),
-        _ => AdminError::from_credentials(&error).unwrap_or_else(|| down(error.to_string())),
-    })?;
-    if let Some(denial) = AdminError::from_auth_failure(&response) {
-        return Err(denial);
-    }
-    match response.status {
-        200 => match serde_json::from_slice(&response.body) {
-            Ok(health) => Ok((health, response.body)),
-            Err(error) => bail!("{node} sent a health report that this version cannot parse: {error}"),
-        },
-        404 => bail!("{node} has no health report: it runs an older version, or is not a Quorate node"),
-        500.. => Err(down(format!("{node}: {}", response.detail()))),
-        _ => bail!("{node}: {}", response.detail()),
     }
 }
 
@@ -137,8 +66,9 @@ fn render(health: &ClusterHealth, member: Option<&MemberHealth>, console: &Conso
     let next = health.next_step.as_ref().map_or_else(String::new, |step| format!("Next: {step}\n"));
     let mut parts = vec![format!("{}: {}\n{next}", painted(health.verdict, console), health.reason)];
     if !health.members.is_empty() {
-        let head = ["NAME", "ROLE", "LAG", "DATA", "DISK FREE", "VERSION", "TO STOP", "TO LOSE", "API"];
+        let head = ["NAME", "ROLE", "LAG", "DATA", "DISK FREE", "SYNC", "VERSION", "TO STOP", "TO LOSE", "API"];
         parts.push(table(&head, &health.members.iter().map(|member| row(member, console)).collect::<Vec<_>>()));
+        parts.push(table(&[], &round_trip_rows(health, console)));
         parts.push(table(&[], &summary_rows(health, member, console)));
     }
     let others = health.findings.iter().filter(|finding| finding.reason != health.reason).flat_map(|finding| {
@@ -155,7 +85,7 @@ fn safety_label(safety: &Safety, console: &Console) -> String {
     if safety.safe { console.paint(Colour::Green, "safe") } else { console.paint(Colour::Red, "not safe") }
 }
 
-fn row(member: &MemberHealth, console: &Console) -> [String; 9] {
+fn row(member: &MemberHealth, console: &Console) -> [String; 10] {
     let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
     let free = member.disk.as_ref().map(|disk| {
         if disk.full {
@@ -165,17 +95,34 @@ fn row(member: &MemberHealth, console: &Console) -> [String; 9] {
         }
     });
     let data = member.disk.as_ref().map(|disk| bytes(disk.space.data_bytes));
+    let sync = member.sync.map(|sync| {
+        let took = latency(sync.expected());
+        if sync.stalled { console.paint(Colour::Red, &format!("stalled for {took}")) } else { took }
+    });
     [
         member.name.clone(),
         if member.role == "unreachable" { console.paint(Colour::Red, &member.role) } else { member.role.clone() },
         or_dash(member.lag_entries.map(|entries| entries.to_string())),
         or_dash(data.or_else(|| member.in_memory.then(|| "in memory".to_owned()))),
         or_dash(free),
+        or_dash(sync),
         or_dash(member.version.clone()),
         safety_label(&member.if_stopped, console),
         safety_label(&member.if_lost, console),
         or_dash(member.api_url.clone()),
     ]
+}
+
+/// One row for each member that has measured a round trip. A member that has not responded to it has a dash.
+fn round_trip_rows(health: &ClusterHealth, console: &Console) -> Vec<[String; 2]> {
+    let row = |from: &MemberHealth| {
+        let others = health.members.iter().filter(|to| to.id != from.id).map(|to| {
+            let round_trip = from.round_trips_us.get(&to.name).map(|us| latency(Duration::from_micros(*us)));
+            format!("{} {}", to.name, round_trip.as_deref().unwrap_or("-"))
+        });
+        [console.paint(Colour::Bold, &format!("Round trips from {}", from.name)), others.collect::<Vec<_>>().join(", ")]
+    };
+    health.members.iter().filter(|member| !member.round_trips_us.is_empty()).map(row).collect()
 }
 
 fn summary_rows(health: &ClusterHealth, member: Option<&MemberHealth>, console: &Console) -> Vec<[String; 2]> {
