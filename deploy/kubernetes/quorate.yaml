@@ -101,10 +101,11 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 3
             failureThreshold: 6
+          # The probe includes a linearizable read, which can take seconds on slow disks or between distant nodes.
           readinessProbe:
             httpGet: {path: /readyz, port: api}
             periodSeconds: 2
-            timeoutSeconds: 2
+            timeoutSeconds: 5
             failureThreshold: 3
           # More memory than a busy node uses: a machine that runs short evicts the pods that exceed their request first.
           # The node divides the limit among caches, connections, responses and watchers: see "Memory" in docs/src/reference/limits.md.

@@ -26,8 +26,10 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} has a leader, but refuses writes: disks are full, the quota is reached, or there is an alarm."
-          action: Run `quorate status`, which says which it is, and what to free or raise.
+          summary: >-
+            {{ $labels.job }} has a leader, but takes no writes: disks are full or stalled, the quota is reached, or
+            there is an alarm.
+          action: Run `quorate status`, which names the cause and the next step.
 
       - alert: QuorateAtRisk
         expr: max by (job) (quorate_health and on (job, instance) quorate_is_leader == 1) == 2
@@ -76,7 +78,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The leader of {{ $labels.job }} has changed more than 5 times in 15 minutes."
-          action: The log says why at each line `leads`. Give the nodes more CPU, or raise the election timeouts on all of them.
+          action: >-
+            The log says why at each line `leads`, and `quorate status` names slow disks, broken links and nodes that
+            lack CPU time. If the nodes pause, give them more CPU, or raise the election timeouts on all of them.
 
       - alert: QuorateWritesFail
         expr: sum by (job) (rate(quorate_writes_failed_total[2m])) > 0 and on (job) max by (job) (quorate_has_leader) == 1
@@ -112,6 +116,17 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.member }} is full. It takes no writes."
           action: Free space there, or make the volume larger. Never delete files in the data directory.
+
+      # A hung disk completes no sync, so QuorateDiskSlow does not see it.
+      - alert: QuorateDiskStalled
+        expr: max by (job, member) (quorate_member_disk_stalled) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.member }} is stalled: its syncs outlast the request timeout."
+          action: >-
+            Check that volume with `iostat -x` and `dmesg`, and move other programs off it. Restarting the node does not
+            help. Stop no other node unless `quorate status` says that it is safe.
 
       - alert: QuorateDiskFillsUp
         expr: >-

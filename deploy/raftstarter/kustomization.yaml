@@ -34,4 +34,4 @@ patches:
                 readinessProbe:
                   httpGet: {path: /readyz, port: 8080}
                   periodSeconds: 2
-                  timeoutSeconds: 2
+                  timeoutSeconds: 5

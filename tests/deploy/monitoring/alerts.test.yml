@@ -90,6 +90,20 @@ tests:
           - {labels: '{alertname="QuorateMemberTooSlow", member="n3"}', value: 1}
           - {labels: '{alertname="QuorateStateDiffers"}', value: 1}
 
+  - name: a short stall of a disk raises nothing; a lasting one is one alert, although several nodes show it
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'quorate_member_disk_stalled{job="quorate", instance="a", member="n1"}', values: 0x4 1 0x13}
+      - {series: 'quorate_member_disk_stalled{job="quorate", instance="a", member="n2"}', values: 0x9 1x9}
+      - {series: 'quorate_member_disk_stalled{job="quorate", instance="b", member="n2"}', values: 0x9 1x9}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - {expr: *firing, eval_time: 6m, exp_samples: []}
+      - expr: *firing
+        eval_time: 11m
+        exp_samples: [{labels: '{alertname="QuorateDiskStalled", member="n2"}', value: 1}]
+
   - name: a disk is nearly full, one fills quickly, one slowly, and a node in memory has none
     interval: 1m
     input_series:
