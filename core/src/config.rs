@@ -93,8 +93,8 @@ impl Timing {
         self.election_timeout_min_ms
     }
 
-    /// The longest election timeout, in milliseconds. For at least this long after contact with a leader, a voter grants
-    /// no vote to another node.
+    /// The longest election timeout, in milliseconds. For at least this long after contact with a leader, a voter
+    /// grants no vote to another node.
     pub fn election_timeout_max_ms(&self) -> u64 {
         self.election_timeout_max_ms
     }

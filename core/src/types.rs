@@ -94,8 +94,8 @@ pub struct Vote {
 }
 
 impl Vote {
-    /// Whether this only adds to the `earlier` vote that its candidate has won. That is knowledge, not a promise: a node
-    /// that forgets it still votes for no other candidate in the term.
+    /// Whether this only adds to the `earlier` vote that its candidate has won. That is knowledge, not a promise: a
+    /// node that forgets it still votes for no other candidate in the term.
     #[doc(hidden)]
     pub fn confirms(&self, earlier: Option<Self>) -> bool {
         self.committed && earlier == Some(Self { committed: false, ..*self })

@@ -198,9 +198,15 @@ pub struct MemberAnnouncement {
     /// Its leader priority.
     #[prost(sint32, tag = "45")]
     pub leader_priority: i32,
-    /// The last term whose leader an operator has chosen through this member; 0 for none.
+    /// The last term whose leader an operator has chosen, as far as it knows; 0 for none.
     #[prost(uint64, tag = "46")]
     pub chosen_term: u64,
+    /// How many voters it reaches, including itself.
+    #[prost(uint32, tag = "47")]
+    pub reachable_voters: u32,
+    /// Its longest round trip to a member, in microseconds.
+    #[prost(uint64, tag = "48")]
+    pub longest_round_trip_us: u64,
 }
 
 /// The [`Digest`](crate::Digest) of a replica at one entry.

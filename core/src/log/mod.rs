@@ -46,8 +46,8 @@
 //! Kinds: **base** is the first batch of every segment. It repeats the state from older segments (boot epoch, vote,
 //! committed, purged, last log id) and the end of the previous segment, so that old segments can be deleted without
 //! losing the vote. **data** holds records. **seal** is empty. It is written and synced separately: soon after the log
-//! goes idle, after every base, and before a vote counts as saved. A sealed batch has a valid successor, so its
-//! corruption cannot be mistaken for a torn tail.
+//! goes idle, after every base, and before a new vote counts as saved. A sealed batch has a valid successor, so
+//! its corruption cannot be mistaken for a torn tail.
 
 pub mod format;
 pub mod purge;

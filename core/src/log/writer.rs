@@ -363,8 +363,8 @@ impl LogWriter {
         self.sealed = true;
     }
 
-    /// Writes zeros over the zeros after the last batch, because the sync of an unchanged file may not reach the device.
-    /// On a full disk that write could need space.
+    /// Writes zeros over the zeros after the last batch, because the sync of an unchanged file may not reach the
+    /// device. On a full disk that write could need space.
     fn probe(&self, steps: &mut Vec<WriteStep>) {
         let segment = self.segment;
         if self.zeroes_ahead && self.offset + BLOCK_BYTES <= self.segment_len {

@@ -85,7 +85,7 @@ impl NodeContext {
         Duration::from_millis(self.config.timing.heartbeat_ms())
     }
 
-    /// The longest round trip to a voter that has responded to its last ping.
+    /// The round trip to the leader, or to the closest quorum without it, whichever is longer.
     pub(crate) fn round_trip(&self) -> Duration {
         Duration::from_micros(self.round_trip_us.load(Ordering::Relaxed))
     }

@@ -8,6 +8,7 @@ use quorate_core::disk::Disk;
 
 use super::inner::NodeInner;
 use super::lifecycle::log_failure;
+use super::tracker::PeerState;
 use crate::node::StopError;
 use crate::platform::{AsyncRuntime, DynDisk, Runtime};
 use crate::sync::lock;
@@ -33,8 +34,10 @@ impl NodeInner {
             };
             polls += 1;
             if LEADERSHIP.stall_polls.is_reached_by(polls) && !self.life.is_stopping() {
-                // The margin keeps voters with similar disks from passing the leadership around.
-                self.leaders.step_down(|peer| peer.leading_latency < latency / 2).await;
+                // The margin keeps voters with similar disks from passing the leadership around. If shared storage
+                // hangs, an idle voter notices it up to three seconds after the leader.
+                let is_faster = |peer: &PeerState| peer.leading_latency < latency / 2;
+                self.leaders.step_down(|peer| is_faster(peer) && !peer.disk.is_some_and(|it| it.is_overdue())).await;
             }
         }
     }

@@ -119,6 +119,9 @@ impl PeerHandler {
     async fn transfer(&self, from: &PeerIdentity, request: TransferLeader) -> Result<Response, WriteError> {
         let consensus = self.consensus_for(from, &request.from)?;
         self.node.leaders.record_change_cause(LeaderChangeCause::Transferred);
+        if consensus.has_vote(&request.from) {
+            self.node.leaders.end_promise(request.from.node);
+        }
         consensus.transfer(request).await.map(Response::TransferLeader)
     }
 

@@ -174,6 +174,18 @@ impl<P: Platform> Node<P> {
         }
     }
 
+    /// The longest round trip from this node to a member that responds.
+    #[doc(hidden)]
+    pub fn longest_round_trip(&self) -> Duration {
+        self.inner.tracker.longest_round_trip()
+    }
+
+    /// The longest round trip that this node or one of those members has measured.
+    #[doc(hidden)]
+    pub fn longest_known_round_trip(&self) -> Duration {
+        self.inner.tracker.longest_known_round_trip()
+    }
+
     /// The latest membership in this node's log. A [view's](crate::View::membership) may be older.
     #[doc(hidden)]
     pub fn membership(&self) -> Membership {

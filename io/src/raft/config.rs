@@ -32,7 +32,8 @@ const CHANNEL_MAX: u64 = 1 << 28;
 const STEP_DOWN_MS_MIN: u64 = 150;
 
 /// openraft's leader lease cannot change at run time, and a leader accepts no writes once its newest acknowledgement is
-/// older. That can be two round trips old, so this covers the longest one that a ping measures.
+/// older. That can be two round trips old, so this covers the longest one that a ping measures. It is also the longest
+/// time for which a leader waits for a transfer before it campaigns again.
 const LEASE_MS_MIN: u64 = 3_000;
 
 /// How long a removed leader keeps leading. Its tasks notice the removal within a heartbeat interval.
@@ -48,8 +49,8 @@ pub fn raft_config(id: NodeId, timing: &Timing, compaction: &CompactionConfig) -
     let jitter = compaction.snapshot_every_entries / 16 * (id.0 % 9);
     let config = Config {
         cluster_name: "quorate".to_owned(),
-        // The node triggers all heartbeats, and sets their timeout. This is only how long a removed leader waits for
-        // its transfer.
+        // The node triggers all heartbeats, and sets their timeout. With this, openraft counts late
+        // heartbeats, and a removed leader waits for its transfer.
         heartbeat_interval: timing.rpc_timeout_ms(),
         enable_tick: false,
         // The node decides when to campaign and when a voter is free to vote, by timeouts that adapt to the latency:
@@ -98,7 +99,7 @@ mod tests {
         assert_eq!(config.allow_log_reversion, Some(false));
         assert_eq!((config.election_timeout_max, slow.election_timeout_max), (3_000, 5_000));
         assert_eq!((config.enable_relaxed_read, config.enable_local_lease_read), (None, None));
-        assert!(!config.enable_elect, "a restarted node must not campaign while it may have promised not to");
+        assert!(!config.enable_elect, "a node must not campaign while it has promised not to");
         assert_eq!(config.max_in_snapshot_log_to_keep, u64::MAX);
         assert!(config.state_machine_channel_size >= Some(1 << 20));
     }

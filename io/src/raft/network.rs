@@ -1,7 +1,7 @@
 //! Implements openraft's network traits over `crate::transport`.
 //!
 //! openraft's timeouts are too short for a response that waits for a sync, or comes from far away, and it counts late
-//! responses. So all calls wait for [`append_idle_ms`](crate::transport::TransportConfig::append_idle_ms) instead. The
+//! responses. So all calls wait for at least [`append_idle_ms`](crate::transport::TransportConfig::append_idle_ms). The
 //! transport detects a dead peer sooner.
 //!
 //! openraft cancels no RPC: it polls each call, and each stream that it has closed, to its end. So every call here has
@@ -120,8 +120,8 @@ impl RaftClient {
         }
     }
 
-    async fn call(&self, request: Request, action: RPCTypes) -> Result<Response, RpcError> {
-        let timeout = Duration::from_millis(self.peers.config().append_idle_ms);
+    async fn call(&self, request: Request, action: RPCTypes, option: &RPCOption) -> Result<Response, RpcError> {
+        let timeout = option.hard_ttl().max(Duration::from_millis(self.peers.config().append_idle_ms));
         match self.peers.call(&self.target, &request, timeout).await {
             Ok(Response::Failed(failure)) => Err(RPCError::Unreachable(Unreachable::new(&failure))),
             Ok(response) => Ok(response),
@@ -136,7 +136,7 @@ impl RaftClient {
         self.peers.identity().known().record_promise(self.target_id, promises);
     }
 
-    async fn request_vote(&self, rpc: VoteRequest<Types>, pre: bool) -> VoteResult {
+    async fn request_vote(&self, rpc: VoteRequest<Types>, option: RPCOption, pre: bool) -> VoteResult {
         let request = WireVoteRequest {
             vote: vote_from(&rpc.vote),
             last_log_id: rpc.last_log_id.as_ref().map(log_id_from),
@@ -144,7 +144,7 @@ impl RaftClient {
         };
         let (request, action) =
             if pre { (Request::PreVote(request), RPCTypes::PreVote) } else { (Request::Vote(request), RPCTypes::Vote) };
-        let Response::Vote(response) = self.call(request, action).await? else {
+        let Response::Vote(response) = self.call(request, action, &option).await? else {
             return Err(unexpected());
         };
         if response.granted && !pre {
@@ -211,12 +211,12 @@ fn until_ended(
 impl RaftNetworkV2<Types> for RaftClient {
     type SnapshotData = SnapshotData;
 
-    async fn append_entries(&mut self, rpc: AppendEntriesRequest<Types>, _option: RPCOption) -> AppendRpcResult {
+    async fn append_entries(&mut self, rpc: AppendEntriesRequest<Types>, option: RPCOption) -> AppendRpcResult {
         let request = append_from(&rpc);
         let prev = request.prev;
         let last = request.last();
         let term = request.vote.term;
-        let response = self.call(Request::Append(request), RPCTypes::AppendEntries).await?;
+        let response = self.call(Request::Append(request), RPCTypes::AppendEntries, &option).await?;
         let Response::Append(response) = response else { return Err(unexpected()) };
         self.streams.record_contact(self.target_id);
         check_response(prev, last, &response).map_err(|why| RPCError::Network(NetworkError::from_string(why)))?;
@@ -267,12 +267,12 @@ impl RaftNetworkV2<Types> for RaftClient {
         })
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<Types>, _option: RPCOption) -> VoteResult {
-        self.request_vote(rpc, false).await
+    async fn vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> VoteResult {
+        self.request_vote(rpc, option, false).await
     }
 
-    async fn pre_vote(&mut self, rpc: VoteRequest<Types>, _option: RPCOption) -> VoteResult {
-        self.request_vote(rpc, true).await
+    async fn pre_vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> VoteResult {
+        self.request_vote(rpc, option, true).await
     }
 
     async fn full_snapshot(
@@ -310,14 +310,14 @@ impl RaftNetworkV2<Types> for RaftClient {
     async fn transfer_leader(
         &mut self,
         req: TransferLeaderRequest<Types>,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RpcError> {
         let request = Request::TransferLeader(TransferLeader {
             from: vote_from(req.from_leader()),
             to: *req.to_node_id(),
             last_log_id: req.last_log_id().map(log_id_from),
         });
-        match self.call(request, RPCTypes::TransferLeader).await? {
+        match self.call(request, RPCTypes::TransferLeader, &option).await? {
             Response::TransferLeader(Ok(())) => Ok(Ok(())),
             Response::TransferLeader(Err(TransferError::VoteChanged { expected, actual })) => {
                 Ok(Err(TransferLeaderError::VoteChanged { expected: vote_to(&expected), actual: vote_to(&actual) }))

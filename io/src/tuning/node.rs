@@ -73,7 +73,7 @@ quorate_core::tuning! {
         /// A leader looks for a successor if a sync takes longer than this on its own disk, or in its quorum.
         sync_latency_max: Duration = secs(2), drawn ms(500)..=ms(1_800);
         /// In how many consecutive polls that must be so.
-        stall_polls: u32 = 2, drawn 1..=3;
+        stall_polls: u32 = 3, drawn 1..=2;
         /// A leader steps down after this many rounds of pings in which most voters could not connect to it.
         unreachable_rounds: u32 = 3, drawn 1..=2;
     }

@@ -126,7 +126,9 @@ pub fn record_plan<S: Subject>(subject: &S, plan: &RunPlan) -> (RunReportOf<S>, 
 /// Runs the steps of a scenario on a cluster of this many nodes.
 #[doc(hidden)]
 pub fn run_scenario<S: Subject>(subject: &S, seed: u64, nodes: u32, steps: &[Step]) -> RunReportOf<S> {
-    run_into(subject, &scenario::plan(seed, nodes), steps.to_vec(), &Trace::default())
+    let mut plan = scenario::plan(seed, nodes);
+    plan.setup.waits_for_ms = scenario::deadline_ms(steps);
+    run_into(subject, &plan, steps.to_vec(), &Trace::default())
 }
 
 impl<O> RunReport<O> {

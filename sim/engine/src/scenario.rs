@@ -1,4 +1,4 @@
-//! Scripted runs: each step acts on one node or waits for a state. No step names a time.
+//! Scripted runs: each step acts on one node or waits for a state.
 //!
 //! A scenario starts when all nodes are voters and node 1 leads. After its last step everything heals, and the run is
 //! checked like any other. The steps are data, so a test that lists them compiles no node.
@@ -77,6 +77,12 @@ pub enum Step {
     Until(u32, NodeState),
     /// The monitor or the fault model must have counted this event this many times: see [`crate::coverage`].
     Counted(&'static str, u64),
+    /// Nothing happens for this many seconds.
+    Idle(u64),
+    /// One linearizable read is sent to the node, and must succeed.
+    ReadSucceeds(u32),
+    /// The node must have applied a cluster time of at least this many seconds.
+    TimeIsPast(u32, u64),
 }
 
 /// A state that a scenario can wait for.
@@ -110,6 +116,15 @@ pub fn plan(seed: u64, nodes: u32) -> RunPlan {
     let setup = NodeSetup { snapshot_every_entries: 40, keep_entries: KEEP_ENTRIES, ..NodeSetup::default() };
     let workload = Workload { clients: 0, ..Workload::default() };
     RunPlan { setup, workload, ..RunPlan::new(seed, nodes, 0) }
+}
+
+/// The deadline that the state machine waits for; 0 for none. An idle cluster records the time only before a deadline.
+pub(crate) fn deadline_ms(steps: &[Step]) -> u64 {
+    let seconds = steps.iter().filter_map(|step| match step {
+        Step::TimeIsPast(_, seconds) => Some(*seconds),
+        _ => None,
+    });
+    1_000 * seconds.max().unwrap_or(0)
 }
 
 /// Runs the steps in order. Without steps nothing is awaited, so a seeded run is unchanged.
@@ -195,6 +210,16 @@ impl<S: Subject> ScenarioRunner<'_, S> {
                 }
             }
             Step::Counted(what, count) => self.counted(what, count)?,
+            Step::Idle(seconds) => SimRuntime::sleep(Duration::from_secs(seconds)).await,
+            Step::ReadSucceeds(node) => {
+                self.read(node).await.filter(|succeeded| *succeeded).map(drop).ok_or("it failed")?
+            }
+            Step::TimeIsPast(node, seconds) => {
+                let time = self.member(node).live().ok_or("the node is down")?.node.store().view().time().now();
+                if time < Duration::from_secs(seconds) {
+                    return Err(format!("the cluster time is {time:?}"));
+                }
+            }
         }
         Ok(())
     }

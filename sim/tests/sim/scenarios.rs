@@ -206,6 +206,26 @@ fn a_node_with_a_full_disk_catches_up_when_there_is_space() {
 }
 
 #[test]
+fn a_sole_voter_on_a_full_disk_waits_for_no_other_leader_after_a_restart() {
+    scenario! {
+        nodes: 1;
+        FillDisk(1);
+        Kill(1);
+        Start(1);
+        Until(1, DiskFull);
+        Idle(1);
+        ReadSucceeds(1);
+    }
+}
+
+/// As a lease of 30 s needs it to.
+#[test]
+fn the_cluster_time_of_an_idle_node_advances_although_it_keeps_restarting() {
+    let restarts = [Idle(8), Kill(1), Start(1)].repeat(5);
+    check(1, &[&restarts[..], &[Idle(8), TimeIsPast(1, 30)]].concat());
+}
+
+#[test]
 fn a_leader_that_is_removed_stops_and_the_others_serve() {
     scenario! {
         nodes: 3;

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use prost::Message;
 use quorate_core::bootstrap::{
     Announcement, Bootstrap, BootstrapError, BootstrapRecord, CopyAnnouncement, Decision, DigestAt, FILE_NAME,
-    FORMER_FILE_NAME, LeaderAnnouncement, PROMISE_FILE_NAME, RecordFileError,
+    FORMER_FILE_NAME, LeaderAnnouncement, MemberAnnouncement, PROMISE_FILE_NAME, RecordFileError,
 };
 use quorate_core::disk::Disk;
 use quorate_core::wire::RejectCode;
@@ -82,6 +82,7 @@ pub async fn read_bootstrap(jobs: &Jobs, dir: &Path, reserve: &Reserve) -> Resul
 impl ClusterFormation {
     /// Responds to a ping with this node's announcement. Records the addresses that a member announces.
     pub(crate) fn handle_bootstrap(&self, from: &PeerIdentity, announced: Bytes) -> Bytes {
+        let of_member = MemberAnnouncement::decode(announced.clone()).unwrap_or_default();
         if let Ok(announced) = Announcement::decode(announced)
             && announced.node_id == from.node_id.0
             && from.cluster_id != ClusterId::NONE
@@ -89,6 +90,7 @@ impl ClusterFormation {
             self.ctx.transport.add_hint(Some(from.node_id), &announced.peer_addrs);
             if let Some(peer) = self.tracker.members().get_mut(&from.node_id) {
                 peer.record_contact();
+                self.tracker.learn_chosen_term(of_member.chosen_term);
             }
             self.ctx.identity.known().record_promise(from.node_id, announced.promises());
         }

@@ -32,15 +32,11 @@ impl LeaderState {
                 self.campaign().await;
             }
         }
-        let mut ends_transfer = false;
         loop {
             self.await_election_timeout().await;
             // Only openraft can make a leader campaign, after a transfer that nobody has completed.
             let has_transferred = self.ctx.leader_term().is_some_and(|term| self.has_transferred(term));
-            if ends_transfer != has_transferred {
-                ends_transfer = has_transferred;
-                self.ctx.consensus.enable_elections(ends_transfer);
-            }
+            self.ctx.consensus.enable_elections(has_transferred);
             if self.may_campaign() {
                 self.campaign().await;
             }
@@ -66,8 +62,11 @@ impl LeaderState {
         let max = Duration::from_millis(timing.election_timeout_max_ms());
         let share = f64::from(Runtime::thread_rng().next_u32()) / f64::from(u32::MAX);
         let started = Moment::now();
+        let mut was_late = false;
         loop {
             self.record_self_contact();
+            // The leader may have changed since the last ping.
+            self.tracker.adapt_round_trip();
             let now = Moment::now();
             let round_trip = self.ctx.round_trip();
             let spread = max - min + round_trip * SPREAD_ROUND_TRIPS;
@@ -75,6 +74,12 @@ impl LeaderState {
             let vote_saved_at = self.ctx.log.vote_saved_at().unwrap_or(now);
             let from = started.max(vote_saved_at).max(self.promised_until().unwrap_or(started));
             let left = (from + timeout).saturating_duration_since(now);
+            if now > from + timeout + self.ctx.heartbeat() && !was_late {
+                // Processes that were paused together would campaign together, and before reading their sockets.
+                was_late = true;
+                Runtime::sleep(self.ctx.heartbeat().mul_f64(share)).await;
+                continue;
+            }
             if left.is_zero() {
                 return;
             }

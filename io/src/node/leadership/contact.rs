@@ -4,9 +4,9 @@
 //! quorum). Otherwise it serves no writes and no linearizable reads, even if it remembers a leader, and its state
 //! becomes stale: it is not ready.
 //!
-//! An election must not make all nodes unready at once, because requests wait for it. At worst an election takes two
-//! maximum election timeouts, one to begin and one to end, and a second round takes two more. So a node has a leader
-//! for four such timeouts after its last contact.
+//! An election must not make all nodes unready at once, because requests wait for it. On fast disks an election takes
+//! up to two maximum election timeouts, one to begin and one to end, and a second round takes two more. So a node has a
+//! leader for four such timeouts after its last contact.
 //!
 //! Each change is logged once: the new leader, the cause of the change, and the loss of a quorum.
 
@@ -70,11 +70,6 @@ impl LeaderState {
 
     pub(crate) fn since_last_contact(&self) -> Duration {
         lock(&self.contact).last_contact.elapsed()
-    }
-
-    /// How long ago this node first had contact with the latest leader, which may be itself.
-    pub(super) fn leader_known_for(&self) -> Duration {
-        lock(&self.contact).leader.map_or(Duration::ZERO, |(.., since)| since.elapsed())
     }
 
     /// Records an append from the current leader. Called on arrival, because the response may wait for a sync.

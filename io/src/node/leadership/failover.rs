@@ -43,8 +43,11 @@ impl LeaderState {
         }
         self.record_change_cause(LeaderChangeCause::ProcessEnded);
         self.end_promise(peer);
+        if self.life.is_stopping() || self.space.disk_full() {
+            return;
+        }
         Runtime::sleep(self.ctx.heartbeat() * LEADERSHIP.failover_stagger_heartbeats.get() * rank).await;
-        let is_vacant = self.followed_leader(peer).is_some_and(|now| now.vote == vote);
+        let is_vacant = !self.life.is_stopping() && self.followed_leader(peer).is_some_and(|now| now.vote == vote);
         if rank > 0 {
             LEADERSHIP.failover_stagger_heartbeats.record(is_vacant);
         }
@@ -60,11 +63,11 @@ impl LeaderState {
         }
     }
 
-    /// `None` unless `peer` leads and this node could take over.
+    /// `None` unless `peer` leads and this node is a voter.
     fn followed_leader(&self, peer: NodeId) -> Option<FollowedLeader> {
         let own = self.ctx.node_id();
         let state = self.ctx.consensus.soft_state();
-        if state.leader != Some(peer) || peer == own || self.life.is_stopping() || self.space.disk_full() {
+        if state.leader != Some(peer) || peer == own {
             return None;
         }
         let rank = state.members.voters().filter(|id| *id != peer).position(|id| id == own)?;

@@ -13,6 +13,9 @@ use super::LeaderState;
 use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::raft::consensus::SoftState;
 
+/// At the default timeouts this outlasts the promise and the timer of a follower whose round trips take a second.
+const SILENT_PERIODS_MAX: u128 = 16;
+
 /// A quorum's latest acknowledgement in a term, and when this node learned of it. Its own age says less: between
 /// distant nodes it is a round trip old when it arrives.
 struct Confirmation {
@@ -34,10 +37,9 @@ impl LeaderState {
             if (term, acked) != (last.term, last.acked) {
                 last = Confirmation { term, acked, noticed_at: Moment::now() };
             }
-            // A voter's promise, and then the timer of a candidate, must end within one period.
             let periods = whole_periods(last.noticed_at.elapsed(), 2 * self.ctx.election_timeout());
             self.unconfirmed_term.store(if periods > 0 { term } else { 0 }, Ordering::Relaxed);
-            let is_silent = periods % 2 == 1;
+            let is_silent = periods > 0 && is_silent_in(periods, self.tracker.reaches_quorum());
             probe!("leadership: a leader without a quorum is silent", is_silent);
             if !is_silent && self.ctx.consensus.send_heartbeat().await.is_err() {
                 return;
@@ -56,6 +58,25 @@ impl LeaderState {
     }
 }
 
+/// One period is enough for a close follower to campaign. One with distant peers needs longer, so the silence doubles.
+/// That would delay the recovery of a leader whose peers respond to pings again.
+fn is_silent_in(period: u128, reaches_quorum: bool) -> bool {
+    let cycle = if reaches_quorum { 2 } else { period.next_power_of_two().clamp(2, SILENT_PERIODS_MAX) };
+    !period.is_multiple_of(cycle)
+}
+
 fn whole_periods(elapsed: Duration, period: Duration) -> u128 {
     elapsed.as_nanos() / period.as_nanos()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn silence_doubles_up_to_a_limit_until_a_quorum_responds_to_pings() {
+        let with_heartbeats = |reaches_quorum| (1..50).filter(move |period| !is_silent_in(*period, reaches_quorum));
+        assert_eq!(with_heartbeats(false).collect::<Vec<_>>(), [2, 4, 8, 16, 32, 48]);
+        assert!(with_heartbeats(true).eq((2..50).step_by(2)));
+    }
 }

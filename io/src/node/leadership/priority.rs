@@ -62,9 +62,12 @@ impl LeaderState {
             let lag = progress.matched(id).zip(progress.last_index()).map(|(own, last)| last.saturating_sub(own));
             lag.is_some_and(|lag| lag <= MEMBERSHIP.caught_up_entries.get())
         };
+        // A voter that the next leader does not reach would stop serving.
+        let reachable_voters = self.tracker.reachable_voters();
         let is_healthy = |peer: &PeerState| {
             let has_problem = peer.disk_full || peer.leader_unreachable || peer.diverged_at.is_some();
-            peer.reachable && !has_problem && peer.leading_latency <= latency_max
+            let is_connected = peer.reachable && peer.reachable_voters >= reachable_voters;
+            is_connected && !has_problem && peer.leading_latency <= latency_max
         };
         let members = progress.members();
         let peers = self.tracker.members();
@@ -76,7 +79,6 @@ impl LeaderState {
 
     /// Whether an operator has recently made this node the leader of `term`.
     fn is_held(&self, term: u64) -> bool {
-        let is_chosen = self.tracker.members().values().any(|peer| peer.chosen_term == term);
-        is_chosen && !PRIORITY.operator_hold.is_reached_by(self.leader_known_for())
+        self.tracker.chosen_for(term).is_some_and(|age| !PRIORITY.operator_hold.is_reached_by(age))
     }
 }

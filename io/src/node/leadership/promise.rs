@@ -50,6 +50,8 @@ impl LeaderState {
             return false;
         }
         state.promise = Some((vote.node, ends));
+        // A transfer of this node's leadership is over, if there was one.
+        self.ctx.consensus.enable_elections(false);
         true
     }
 
@@ -58,8 +60,8 @@ impl LeaderState {
         lock(&self.voter).promise.map(|(_, ends)| ends)
     }
 
-    /// Ends the promise to a leader whose process has exited.
-    pub(super) fn end_promise(&self, leader: NodeId) {
+    /// Ends the promise to a leader whose process has exited, or that hands over.
+    pub(crate) fn end_promise(&self, leader: NodeId) {
         if let Some((_, ends)) = lock(&self.voter).promise.as_mut().filter(|(to, _)| *to == leader) {
             *ends = Moment::now().min(*ends);
         }
@@ -94,7 +96,12 @@ impl LeaderState {
             probe!("leadership: a voter keeps its promise to a leader");
             return Ok(rejection());
         };
-        // A leader's own vote is part of its lease, and only openraft can check that in the same step.
+        if !pre {
+            // openraft's timer would not wait for the sync of this vote.
+            self.ctx.consensus.enable_elections(false);
+        }
+        // A leader's own vote is part of its lease, and only openraft can check that in the same step. So a leader that
+        // has lost its quorum votes for no other node until openraft's lease has ended.
         let is_released = own.node != own_id || is_successor || self.has_transferred(own.term);
         self.ctx.consensus.vote(request, pre, is_released.then_some(own)).await
     }

@@ -5,10 +5,10 @@
 //! and a confirmation dates from the request that it acknowledges (Raft §6.4.1, leases). The lease is this node's
 //! minimum election timeout, or the shortest promise that a voter announces. It does not grow with the round trip as
 //! promises do, because a restarted voter remembers only the configured part. Within that time, allowing for a clock
-//! drift of [`CLOCK_DRIFT_PER_MILLE`], there is no other leader, with two exceptions. A leader that transfers leadership
-//! ends its tasks first. And voters do not wait for a leader whose machine refuses their connections, as after a process
-//! exit: if a firewall is the real cause, the old leader continues for up to one heartbeat interval. A voter whose clock
-//! jumps ahead breaks the assumption about the drift.
+//! drift of [`CLOCK_DRIFT_PER_MILLE`], there is no other leader, with two exceptions. A leader that transfers
+//! leadership ends its tasks first. And voters do not wait for a leader whose machine refuses their connections, as
+//! after a process exit: if a firewall is the real cause, the old leader continues for up to one heartbeat interval. A
+//! voter whose clock jumps ahead breaks the assumption about the drift.
 
 use std::sync::atomic::{self, Ordering};
 use std::time::Duration;
@@ -130,7 +130,9 @@ impl LeaderState {
     /// How long a confirmation lasts. A voter that announces no promise must have the same minimum timeout.
     fn lease_length(&self) -> Duration {
         let own = Duration::from_millis(self.ctx.config.timing.election_timeout_min_ms());
-        let shortest = self.tracker.members().values().filter_map(|peer| peer.promise).fold(own, Duration::min);
+        let members = self.ctx.consensus.members();
+        let peers = self.tracker.members();
+        let shortest = members.voters().filter_map(|id| peers.get(&id)?.promise).fold(own, Duration::min);
         shortest * (1000 - CLOCK_DRIFT_PER_MILLE as u32) / 1000
     }
 
@@ -145,13 +147,13 @@ impl LeaderState {
                 return Ok(fence);
             }
             let round_trip = self.ctx.round_trip();
-            if !has_warned && self.ctx.is_leader() && 2 * round_trip > self.lease_length() {
+            if !has_warned && self.ctx.is_leader() && 2 * round_trip + self.ctx.heartbeat() > self.lease_length() {
                 has_warned = true;
                 tracing::warn!(
                     "a task on the leader waits for its lease, which is too short for round trips of {} ms: give every \
                      node a minimum election timeout of at least {} ms",
                     round_trip.as_millis(),
-                    4 * round_trip.as_millis(),
+                    (3 * (round_trip + self.ctx.heartbeat())).as_millis(),
                 );
             }
             let pause = Runtime::sleep(self.ctx.heartbeat());

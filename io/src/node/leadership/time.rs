@@ -11,6 +11,7 @@ use quorate_core::cluster_time::LeaderClock;
 use quorate_core::wire::{Response, ResponseEnvelope};
 
 use super::LeaderState;
+use crate::node::tracker::PeerState;
 use crate::platform::Instant;
 use crate::request::view::View;
 use crate::store::StoreView;
@@ -50,8 +51,7 @@ impl LeaderState {
     /// Records the latest quorum confirmation. Returns the leader's term if a tick is due.
     pub(crate) fn advance_time(&self) -> Option<u64> {
         // While full or stalled disks prevent writes, clients cannot renew anything.
-        if !self.has_cluster_time() || self.space.no_space_to_commit() || self.tracker.check_quorum_of_disks().is_err()
-        {
+        if !self.has_cluster_time() || self.space.no_space_to_commit() || self.waits_for_disks() {
             return None;
         }
         let (term, at) = self.ctx.consensus.progress().quorum_acked()?;
@@ -59,6 +59,11 @@ impl LeaderState {
         let led_ns = self.read_clock_ns(term);
         lock(&self.time.clock).confirm(term, at.saturating_duration_since(self.time.started));
         self.ctx.store.is_tick_due(term, led_ns).then_some(term)
+    }
+
+    fn waits_for_disks(&self) -> bool {
+        let cannot_write = |peer: &PeerState| peer.disk_full || peer.disk.is_some_and(|disk| disk.is_stalled);
+        self.tracker.no_quorum_without(cannot_write) || self.tracker.check_quorum_of_disks().is_err()
     }
 
     /// Records the time in a leader's response.

@@ -350,6 +350,7 @@ impl MemberChanges {
             }
         };
         if next == own {
+            self.peers.tracker.record_chosen_term(self.ctx.consensus.progress().term());
             return Ok(AttemptResult::Done(MemberDone { cluster, node: own, at }));
         }
         let name = to.unwrap_or_default();
@@ -381,6 +382,8 @@ impl MemberChanges {
                 if node == next {
                     // The election may have taken several terms.
                     self.peers.tracker.record_chosen_term(self.ctx.consensus.progress().term());
+                    // The operator may stop this node before its next ping.
+                    self.peers.ping_members(|id| id == next).await;
                 }
                 Ok(AttemptResult::Done(MemberDone { cluster, node, at }))
             }

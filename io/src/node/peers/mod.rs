@@ -102,7 +102,7 @@ impl PeerProber {
     }
 
     /// Pings the other members that `select` accepts, and returns those that respond.
-    async fn ping_members(&self, select: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
+    pub(crate) async fn ping_members(&self, select: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
         let state = self.ctx.consensus.soft_state();
         let ping = &Request::Bootstrap(self.cluster.own_announcement());
         let sent = state.others().filter(|(id, _)| select(*id)).map(|(id, member)| async move {
@@ -123,11 +123,8 @@ impl PeerProber {
         if let Some(took) = took {
             self.ctx.identity.traffic().of(id).round_trips.record(took);
         }
-        let members = self.ctx.consensus.members();
-        let mut peers = self.tracker.members();
-        peers.entry(id).or_default().round_trip = took;
-        let longest = members.voters().filter_map(|voter| peers.get(&voter)?.round_trip).max();
-        self.ctx.set_round_trip(longest.unwrap_or_default());
+        self.tracker.members().entry(id).or_default().round_trip = took;
+        self.tracker.adapt_round_trip();
     }
 
     /// Records the result of a ping.
@@ -162,7 +159,9 @@ impl PeerProber {
             peer.api_addrs = announcement.api_addrs;
             let of_leader = LeaderAnnouncement::decode(bytes.clone()).unwrap_or_default();
             peer.too_slow = of_leader.too_slow.into_iter().map(NodeId).collect();
-            peer.record_announcement(&MemberAnnouncement::decode(bytes.clone()).unwrap_or_default());
+            let of_member = MemberAnnouncement::decode(bytes.clone()).unwrap_or_default();
+            peer.record_announcement(&of_member);
+            self.tracker.learn_chosen_term(of_member.chosen_term);
             if let Some((at, differs)) = self.compare_digests(&announcement.digests) {
                 peer.diverged_at = differs.then_some(at);
             }

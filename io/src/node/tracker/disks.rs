@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use quorate_core::NodeId;
 
-use super::PeerTracker;
+use super::{PeerState, PeerTracker};
 use crate::platform::{Instant, Moment};
 
 /// A disk is stalled once a sync outlasts the request timeout, and this, however short that timeout is.
 const STALLED_AFTER_MIN: Duration = Duration::from_secs(3);
+const OVERDUE_MARGIN: Duration = Duration::from_millis(200);
 
 /// How fast a member's disk syncs its log. An idle member probes its disk every two seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +21,8 @@ const STALLED_AFTER_MIN: Duration = Duration::from_secs(3);
 pub struct DiskLatency {
     /// The recent latency of one sync.
     pub sync: Duration,
-    /// How long the sync in flight has waited; zero if there is none.
+    /// How long the sync in flight has waited; zero if there is none. A commit of the store counts once it has blocked
+    /// writes for longer than the request timeout.
     pub waiting: Duration,
     /// Whether either exceeds the member's [request timeout](crate::NodeConfig::request_timeout), and 3 s.
     pub is_stalled: bool,
@@ -31,6 +33,11 @@ impl DiskLatency {
     pub(crate) fn expected(&self) -> Duration {
         self.sync.max(self.waiting)
     }
+
+    /// Whether the sync in flight takes much longer than usual: the disk may have begun to hang.
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.waiting > 2 * self.sync + OVERDUE_MARGIN
+    }
 }
 
 impl PeerTracker {
@@ -38,9 +45,15 @@ impl PeerTracker {
     pub(crate) fn own_disk(&self) -> Option<DiskLatency> {
         let syncs = self.ctx.log.syncs()?;
         let sync = syncs.latency();
-        let waiting = syncs.waiting(Moment::now());
-        let is_stalled = sync.max(waiting) > self.ctx.config.request_timeout.max(STALLED_AFTER_MIN);
+        // A large commit of the store takes seconds on a working disk, and delays writes only if they wait for it.
+        let blocked = Some(self.ctx.store.apply_blocked_for()).filter(|blocked| *blocked > self.stalled_after());
+        let waiting = syncs.waiting(Moment::now()).max(blocked.unwrap_or_default());
+        let is_stalled = sync.max(waiting) > self.stalled_after();
         Some(DiskLatency { sync, waiting, is_stalled })
+    }
+
+    fn stalled_after(&self) -> Duration {
+        self.ctx.config.request_timeout.max(STALLED_AFTER_MIN)
     }
 
     /// The disks of this node and of the members that it reaches.
@@ -57,15 +70,27 @@ impl PeerTracker {
         disks.filter(|(_, disk)| disk.is_some_and(|disk| disk.is_stalled)).map(|(id, _)| id).collect()
     }
 
-    /// Fails if some disks are stalled, and the other voters that this node reaches are not a quorum.
+    /// Fails if the disks of some voters are stalled, and neither this node nor its leader reaches a quorum of others.
     pub(crate) fn check_quorum_of_disks(&self) -> Result<(), String> {
-        let stalled = self.stalled_members();
+        let mut stalled = self.stalled_members();
+        if stalled.is_empty() || self.leader_can_commit() {
+            return Ok(());
+        }
+        let membership = self.ctx.consensus.members().membership();
+        stalled.retain(|id| membership.is_voter(*id));
         let can_sync = |id| !stalled.contains(&id) && (id == self.ctx.node_id() || self.is_reachable(id));
-        if stalled.is_empty() || self.ctx.consensus.members().membership().has_quorum(can_sync) {
+        if stalled.is_empty() || membership.has_quorum(can_sync) {
             return Ok(());
         }
         let names: Vec<_> = stalled.into_iter().map(|id| self.ctx.display_name(id)).collect();
         Err(format!("no write can commit, because the disk is stalled at {}", names.join(", ")))
+    }
+
+    /// Whether this node follows a leader that announces a quorum with fast disks, which this node may not reach.
+    fn leader_can_commit(&self) -> bool {
+        let Some(leader) = self.ctx.consensus.leader() else { return false };
+        let is_fast = |peer: &PeerState| peer.disk.is_some() && peer.leading_latency < STALLED_AFTER_MIN / 2;
+        self.members().get(&leader).is_some_and(|peer| peer.reachable && is_fast(peer))
     }
 
     /// How well this node could lead: the latency within which its own disk can sync, and the disks of a quorum that it

@@ -4,7 +4,7 @@ mod disks;
 pub(crate) mod missing;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -33,8 +33,8 @@ pub(crate) struct PeerTracker {
     listed: Mutex<BTreeMap<String, ListedPeer>>,
     /// Whether every member that was reachable since startup has accepted this node's process.
     is_disk_accepted: AtomicBool,
-    /// See [`MemberAnnouncement::chosen_term`].
-    chosen_term: AtomicU64,
+    /// The [last term](MemberAnnouncement::chosen_term) that an operator has chosen, and since when that is known.
+    chosen_term: Mutex<(u64, Moment)>,
     ctx: Arc<NodeContext>,
 }
 
@@ -64,8 +64,10 @@ pub(crate) struct PeerState {
     /// For how long after contact with a leader the member votes for no other node; `None` for an older version.
     pub(crate) promise: Option<Duration>,
     pub(crate) leader_priority: i32,
-    /// See [`MemberAnnouncement::chosen_term`].
-    pub(crate) chosen_term: u64,
+    /// How many voters the member reaches, including itself.
+    pub(crate) reachable_voters: u32,
+    /// The member's longest round trip to another.
+    pub(crate) longest_round_trip: Duration,
     /// Whether the member cannot connect to its leader.
     pub(crate) leader_unreachable: bool,
     pub(crate) disk_full: bool,
@@ -120,8 +122,8 @@ impl PeerState {
         self.leading_latency = Duration::from_micros(announcement.leading_latency_us);
         self.promise = announcement.promise_ms.map(Duration::from_millis);
         self.leader_priority = announcement.leader_priority;
-        // The member forgets it in a restart, for which the operator may have moved the leadership.
-        self.chosen_term = self.chosen_term.max(announcement.chosen_term);
+        self.reachable_voters = announcement.reachable_voters;
+        self.longest_round_trip = Duration::from_micros(announcement.longest_round_trip_us);
     }
 
     pub(crate) fn record_missed_ping(&mut self) {
@@ -138,7 +140,7 @@ impl PeerTracker {
             members: Mutex::default(),
             listed: Mutex::default(),
             is_disk_accepted: AtomicBool::new(is_disk_accepted),
-            chosen_term: AtomicU64::new(0),
+            chosen_term: Mutex::new((0, Moment::now())),
             ctx: ctx.clone(),
         }
     }
@@ -156,6 +158,7 @@ impl PeerTracker {
     /// What this node's peers pass to [`PeerState::record_announcement`].
     pub(crate) fn member_announcement(&self) -> MemberAnnouncement {
         let disk = self.own_disk();
+        let chosen_term = lock(&self.chosen_term).0;
         MemberAnnouncement {
             sync_us: disk.map(|disk| micros(disk.sync)),
             sync_wait_us: disk.map_or(0, |disk| micros(disk.waiting)),
@@ -163,13 +166,64 @@ impl PeerTracker {
             leading_latency_us: self.leading_latency().map_or(u64::MAX, micros),
             promise_ms: Some(self.ctx.config.timing.election_timeout_max_ms()),
             leader_priority: self.ctx.config.leader_priority,
-            chosen_term: self.chosen_term.load(Ordering::Relaxed),
+            chosen_term,
+            longest_round_trip_us: micros(self.longest_round_trip()),
+            reachable_voters: self.reachable_voters(),
         }
     }
 
     /// Records that an operator has chosen the leader of `term`.
     pub(crate) fn record_chosen_term(&self, term: u64) {
-        self.chosen_term.store(term, Ordering::Relaxed);
+        *lock(&self.chosen_term) = (term, Moment::now());
+    }
+
+    /// The same from a peer's announcement. All members repeat it, because the operator may stop the old leader.
+    pub(crate) fn learn_chosen_term(&self, term: u64) {
+        let mut chosen = lock(&self.chosen_term);
+        if term > chosen.0 {
+            *chosen = (term, Moment::now());
+        }
+    }
+
+    /// How long ago an operator has chosen the leader of `term`, if at all.
+    pub(crate) fn chosen_for(&self, term: u64) -> Option<Duration> {
+        let (chosen, since) = *lock(&self.chosen_term);
+        (chosen == term).then(|| since.elapsed())
+    }
+
+    /// How many voters this node reaches, including itself.
+    pub(crate) fn reachable_voters(&self) -> u32 {
+        let members = self.ctx.consensus.members();
+        members.voters().filter(|id| *id == self.ctx.node_id() || self.is_reachable(*id)).count() as u32
+    }
+
+    pub(crate) fn reaches_quorum(&self) -> bool {
+        let membership = self.ctx.consensus.members().membership();
+        membership.has_quorum(|id| id == self.ctx.node_id() || self.is_reachable(id))
+    }
+
+    /// The longest round trip to a member that has responded to its last ping.
+    pub(crate) fn longest_round_trip(&self) -> Duration {
+        self.members().values().filter_map(|peer| peer.round_trip).max().unwrap_or_default()
+    }
+
+    /// The same for this node and all those members together.
+    pub(crate) fn longest_known_round_trip(&self) -> Duration {
+        let with_theirs = |peer: &PeerState| Some(peer.round_trip?.max(peer.longest_round_trip));
+        self.members().values().filter_map(with_theirs).max().unwrap_or_default()
+    }
+
+    /// Derives [`NodeContext::round_trip`] from the last pings. A distant voter that no election needs does not count.
+    pub(crate) fn adapt_round_trip(&self) {
+        let own = self.ctx.node_id();
+        let leader = self.ctx.consensus.leader().filter(|leader| *leader != own);
+        let members = self.ctx.consensus.members();
+        let peers = self.members();
+        let round_trip = |id| if id == own { Some(Duration::ZERO) } else { peers.get(&id)?.round_trip };
+        let mut of_voters: Vec<_> = members.voters().filter(|id| Some(*id) != leader).filter_map(round_trip).collect();
+        of_voters.sort_unstable();
+        let of_quorum = of_voters.get(members.voters().count() / 2).or(of_voters.last()).copied();
+        self.ctx.set_round_trip(of_quorum.max(leader.and_then(round_trip)).unwrap_or_default());
     }
 
     pub(crate) fn is_reachable(&self, id: NodeId) -> bool {

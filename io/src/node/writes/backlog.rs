@@ -19,6 +19,9 @@ use crate::platform::{AsyncRuntime, Runtime, WatchReceiver};
 use crate::raft::log_store::LogSize;
 use crate::tuning::node::FOLLOWERS;
 
+/// Half the stream timeout of the leaders of older versions.
+const BACKLOG_WAIT_MAX: Duration = Duration::from_secs(1);
+
 /// What a stream has delivered since the last backlog check, which takes locks.
 pub(crate) struct UncheckedAppends(LogSize);
 
@@ -62,7 +65,7 @@ impl WritePath {
         }
         let mut applied = self.ctx.store.applied_watch();
         // Shorter than the leader's stream timeout: otherwise it would open more streams, each holding its entries.
-        let timeout = Duration::from_millis(self.ctx.config.transport.append_idle_ms / 2);
+        let timeout = Duration::from_millis(self.ctx.config.transport.append_idle_ms / 2).min(BACKLOG_WAIT_MAX);
         let caught_up = applied.wait_until(|applied| keeps_up(*applied));
         matches!(Runtime::timeout(timeout, caught_up).await, Ok(Ok(_)))
     }

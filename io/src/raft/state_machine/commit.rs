@@ -71,7 +71,10 @@ impl StateMachineStore {
         if !APPLY.dirty_factor_max.record(self.dirty_bytes() > bytes_max) {
             return Ok(());
         }
-        self.commit_applied(DiskFullPolicy::Skip).await
+        *lock(&self.inner.blocked_since) = Some(Moment::now());
+        let committed = self.commit_applied(DiskFullPolicy::Skip).await;
+        *lock(&self.inner.blocked_since) = None;
+        committed
     }
 
     /// Makes all applied entries durable.

@@ -129,6 +129,8 @@ struct StateMachineInner {
     next_deadline: Mutex<Option<Duration>>,
     /// When the state machine started on the current batch.
     applying_since: Mutex<Option<Moment>>,
+    /// Since when nothing is applied until a commit of the store completes.
+    blocked_since: Mutex<Option<Moment>>,
     metrics: StoreMetrics,
     fault: StoreFault,
 }
@@ -200,6 +202,11 @@ impl StateMachineStore {
     /// How long the state machine has been applying the current batch.
     pub(crate) fn apply_elapsed(&self) -> Duration {
         lock(&self.inner.applying_since).map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// How long applying has waited for a commit of the store.
+    pub(crate) fn apply_blocked_for(&self) -> Duration {
+        lock(&self.inner.blocked_since).map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Digests for replicas to compare: at the last entry, and at one that they have probably applied.

@@ -93,6 +93,7 @@ impl OpenedStore {
             digests: Mutex::default(),
             next_deadline: Mutex::default(),
             applying_since: Mutex::default(),
+            blocked_since: Mutex::default(),
             metrics: Default::default(),
             fault,
         }))

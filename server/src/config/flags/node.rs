@@ -140,14 +140,13 @@ pub(crate) struct CommonArgs {
           value_parser = clap::value_parser!(u64).range(1..=60_000))]
     heartbeat_ms: u64,
 
-    /// Shortest time without a heartbeat before a node starts an election, in milliseconds; at least 3 times
-    /// --heartbeat-ms
+    /// Shortest election timeout, in milliseconds; at least 3 times --heartbeat-ms
     #[arg(long, env = "QUORATE_ELECTION_TIMEOUT_MIN_MS", value_name = "MS", default_value_t = 200,
           value_parser = clap::value_parser!(u64).range(1..=600_000))]
     election_timeout_min_ms: u64,
 
-    /// Longest time without a heartbeat before a node starts an election, in milliseconds; at least 1.5 times
-    /// --election-timeout-min-ms
+    /// Longest election timeout, in milliseconds; at least 1.5 times --election-timeout-min-ms. A node whose leader
+    /// falls silent waits this long before its election timer starts
     #[arg(long, env = "QUORATE_ELECTION_TIMEOUT_MAX_MS", value_name = "MS", default_value_t = 400,
           value_parser = clap::value_parser!(u64).range(1..=600_000))]
     election_timeout_max_ms: u64,

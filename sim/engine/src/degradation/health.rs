@@ -14,6 +14,7 @@ pub(super) struct Observation<'a> {
     pub(super) node: u32,
     /// The nodes through which writes and reads have just succeeded, under a leader that still leads.
     pub(super) serving: &'a [u32],
+    pub(super) leader: Option<u32>,
 }
 
 impl Observation<'_> {
@@ -26,8 +27,10 @@ impl Observation<'_> {
         };
         live.map_err(|why| format!("n{node} fails its liveness probe: {why}"))?;
         let is_hung = self.conditions.nodes().any(|(other, state)| other == node && state.is_hung);
+        // Beyond the promised latency, pings of the leader may time out although requests succeed.
+        let is_close = self.leader.is_some_and(|leader| self.conditions.are_close(node, leader));
         match ready {
-            Err(why) if is_serving => Err(format!("n{node} serves, but is not ready: {why}")),
+            Err(why) if is_serving && is_close => Err(format!("n{node} serves, but is not ready: {why}")),
             Ok(()) if !self.conditions.can_commit(None) => Err(format!("n{node} is ready, but no write can commit")),
             Ok(()) if is_hung => Err(format!("n{node} is ready, but its disk hangs")),
             _ => Ok(()),

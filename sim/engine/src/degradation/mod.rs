@@ -112,7 +112,9 @@ impl<S: Subject> Judge<'_, S> {
     async fn lose(&mut self, node: u32, loss: LeaderLoss) -> bool {
         let index = node as usize - 1;
         conditions::record(self.cluster, "fault", &format!("lose the leader: {loss:?}"));
-        if loss == LeaderLoss::Stop && self.cluster.request_stop(index).is_some() {
+        // On a hung disk a graceful stop fails, as it must, because it cannot close the log.
+        let is_hung = self.conditions.nodes().any(|(other, state)| other == node && state.is_hung);
+        if loss == LeaderLoss::Stop && !is_hung && self.cluster.request_stop(index).is_some() {
             let deadline_ns = after(STOP_TIMEOUT);
             while !self.cluster.members[index].has_stopped() && global_now() < deadline_ns {
                 SimRuntime::sleep(POLL_INTERVAL).await;
@@ -139,7 +141,10 @@ impl<S: Subject> Judge<'_, S> {
         }
         if !serving.is_empty() && steady_from.1 == self.term() {
             self.cluster.monitor().reached("slow quorums that served steadily");
-            self.check_cluster_time(steady_from.0)?;
+            // A starved leader from outside the quorum may serve too. Its clock rightly stops in its long pauses.
+            if leader_of(self.cluster).is_some_and(|leader| serving.contains(&leader)) {
+                self.check_cluster_time(steady_from.0)?;
+            }
         }
         if !self.conditions.can_commit(None) {
             self.cluster.monitor().reached("conditions under which no write can commit");
@@ -204,7 +209,8 @@ impl<S: Subject> Judge<'_, S> {
             let report = self.client.health_report(&process, OPERATOR_TIMEOUT);
             let (health, report) = futures_util::future::join(probe, report).await;
             let serving = if self.term() == term { serving } else { &[] };
-            let observation = Observation { conditions: &self.conditions, node, serving };
+            let observation =
+                Observation { conditions: &self.conditions, node, serving, leader: leader_of(self.cluster) };
             observation.check_probe(health)?;
             report.map_or(Ok(()), |report| observation.check_report(&report))?;
         }

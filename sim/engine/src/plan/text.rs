@@ -152,6 +152,7 @@ mod tests {
             canary: false,
             knobs: Default::default(),
             core: Core::default(),
+            degradation: Default::default(),
             setup: NodeSetup::default(),
             workload: Workload { keys: 2, ..Workload::default() },
             faults: vec![

@@ -33,7 +33,7 @@ pub(super) fn exit_code(verdict: HealthStatus) -> u8 {
     }
 }
 
-/// Queries all nodes concurrently. A complete report ends the wait, so a hung node causes no delay.
+/// Queries all nodes concurrently. A complete report ends the wait, because it includes what the others know.
 pub(super) async fn gather(api: &Endpoints, timeout: Duration) -> CmdResult<Report> {
     let mut pending: FuturesUnordered<_> = api.addresses().iter().map(|node| query_node(node, timeout)).collect();
     let mut failures: Vec<AdminError> = Vec::new();
@@ -83,10 +83,25 @@ fn completed(best: &Report, others: &[Report]) -> Option<Report> {
         for field in MEASURED_FIELDS {
             json["members"][at][field] = row[field].clone();
         }
+        withdraw_removal(&mut json, &member.name);
         has_changed = true;
     }
     let json = has_changed.then(|| Bytes::from(json.to_string()))?;
     Some(Report { health: serde_json::from_slice(&json).ok()?, json })
+}
+
+/// Replaces the advice to start or remove a member that has turned out to run.
+fn withdraw_removal(report: &mut Value, name: &str) {
+    let withdraw = |finding: &mut Value| {
+        let step = finding["next_step"].as_str();
+        if step.is_some_and(|step| step.starts_with(&format!("Start {name} again"))) {
+            finding["next_step"] = format!("{name} runs. Check the network between it and the other members.").into();
+        }
+    };
+    withdraw(report);
+    for finding in report["findings"].as_array_mut().into_iter().flatten() {
+        withdraw(finding);
+    }
 }
 
 /// Only a member itself says which version it runs.
@@ -95,10 +110,9 @@ fn has_reported(member: &MemberHealth) -> bool {
 }
 
 impl Report {
-    /// Whether the cluster serves, and the responding node has heard from every member that runs.
+    /// Whether the cluster serves, and the responding node has heard from every member.
     fn is_complete(&self) -> bool {
-        let is_known = |member: &MemberHealth| has_reported(member) || member.role == "unreachable";
-        self.health.verdict != HealthStatus::Down && self.health.members.iter().all(is_known)
+        self.health.verdict != HealthStatus::Down && self.health.members.iter().all(has_reported)
     }
 
     /// Higher for a better-informed report. A node that has lost its data knows nothing about the cluster.
@@ -149,7 +163,8 @@ mod tests {
         };
         let members = ["n1", "n2", "n3"].map(member);
         let json = json!({
-            "verdict": verdict, "reason": "", "findings": [], "node": node, "term": 2, "revision": 1, "tolerates": 0,
+            "verdict": verdict, "reason": "", "next_step": "Start n1 again. If it is lost, remove it.", "findings": [],
+            "node": node, "term": 2, "revision": 1, "tolerates": 0,
             "members": members, "quota": {"quota_bytes": 0}, "certificates": [], "upgrade": safety, "newer": true,
         });
         Report { json: json.to_string().into(), health: serde_json::from_value(json).expect("it is a report") }
@@ -167,6 +182,7 @@ mod tests {
         let merged = merge(vec![report("n1", "down", &["n1"]), report("n2", "at-risk", &["n2", "n3"])]);
         let isolated = &merged.health.members[0];
         assert_eq!((merged.health.verdict, isolated.if_stopped.text.as_str()), (HealthStatus::AtRisk, "says n2"));
+        assert!(merged.health.next_step.as_ref().is_some_and(|step| step.starts_with("n1 runs.")));
         assert_eq!(isolated.sync.map(|sync| sync.latency_us), Some(700));
         assert_eq!(serde_json::from_slice::<Value>(&merged.json).expect("it is JSON")["newer"], true);
     }

@@ -74,12 +74,7 @@ impl Service {
 
     /// How much longer a linearizable read may take here than between close nodes.
     pub(crate) fn read_allowance(&self) -> Duration {
-        self.round_trip() * READ_ROUND_TRIPS
-    }
-
-    /// The longest round trip to a member that responds.
-    fn round_trip(&self) -> Duration {
-        self.node.metrics().peers.values().filter_map(|peer| peer.last_round_trip).max().unwrap_or_default()
+        self.node.longest_round_trip() * READ_ROUND_TRIPS
     }
 
     /// Queries every member, and this node even if it is not a member. The responses are sorted by name.
@@ -90,18 +85,27 @@ impl Service {
     ) -> Vec<MemberResponse<A>> {
         let query = encode(&query).expect("a query has only string keys");
         // The member may need as long for a read, after the query has reached it.
-        let timeout = FANOUT.member_timeout.get() + self.round_trip() * (READ_ROUND_TRIPS + 1);
+        let timeout = FANOUT.member_timeout.get() + self.node.longest_known_round_trip() * (READ_ROUND_TRIPS + 1);
         let started = Moment::now();
         let responses = self.node.fanout_query(topic.name, self.signed(query), timeout).await;
         FANOUT.member_timeout.record(started.elapsed() >= timeout);
         let members = self.node.cluster().nodes;
+        let pings = self.node.metrics().peers;
+        let runs =
+            |id| pings.get(&id).is_some_and(|it| it.last_round_trip.is_some() && it.silent_for < started.elapsed());
         let results = responses.into_iter().map(|(id, response)| {
             let name = match members.iter().find(|member| member.id == id) {
                 Some(member) => member.member.name.clone(),
                 None if id == self.node.node_id() => self.node.name().to_owned(),
                 None => id.to_string(),
             };
-            let result = response.and_then(|response| decode(&response).map_err(FanoutError::Rejected));
+            let result = match response {
+                Ok(response) => decode(&response).map_err(FanoutError::Rejected),
+                Err(FanoutError::Unreachable(_)) if runs(id) => Err(FanoutError::Rejected(
+                    "it responds to pings, but did not respond to a query in time".to_owned(),
+                )),
+                Err(error) => Err(error),
+            };
             MemberResponse { id, name, result }
         });
         let mut results: Vec<_> = results.collect();

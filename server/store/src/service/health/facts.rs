@@ -159,10 +159,11 @@ impl ClusterFacts {
         self.voters(is_left).into_iter().any(could_lead)
     }
 
-    /// Whether some disks are stalled, and the other reachable voters are not a quorum.
+    /// Whether some disks are stalled, and no voter that can write is linked to a quorum of such voters.
     pub(super) fn waits_for_disks(&self) -> bool {
-        !self.voters(MemberFacts::is_stalled).is_empty()
-            && !self.has_quorum(|member| member.is_reachable() && !member.is_stalled())
+        let can_write = |member: &MemberFacts| member.is_reachable() && !member.is_stalled() && !member.is_full;
+        let could_lead = |next: &MemberFacts| self.has_quorum(|other| can_write(other) && next.is_linked_to(other));
+        !self.voters(MemberFacts::is_stalled).is_empty() && !self.voters(can_write).into_iter().any(could_lead)
     }
 
     /// How many more voters may fail, whichever they are.

@@ -25,6 +25,7 @@ pub(super) fn of(facts: &ClusterFacts) -> Vec<HealthFinding> {
     }
     let mut all: Vec<_> = quorum(facts).into_iter().collect();
     all.extend(facts.members.iter().filter_map(|member| member_finding(facts, member)));
+    all.extend(facts.members.iter().filter_map(|member| also_slow_disk(facts, member)));
     all.extend(facts.members.iter().filter_map(|member| broken_links(facts, member)));
     all.extend(facts.members.iter().filter_map(|member| low_disk_space(facts, member)));
     all.extend(certificates::findings(facts));
@@ -109,8 +110,8 @@ fn quorum(facts: &ClusterFacts) -> Option<HealthFinding> {
 const FREE_SPACE: &str = "Free space there, or make the volume larger, and check with `quorate status`. Delete nothing \
                           in the data directory.";
 
-const CHECK_DISK: &str = "Check that volume with `iostat -x` and `dmesg`, and move other programs off it. Restarting the \
-                          node does not help.";
+const CHECK_DISK: &str = "Check that volume with `iostat -x` and `dmesg`, and move other programs off it. Restarting \
+                          the node does not help.";
 const CHECK_LINK: &str = "If it lasts, check the network between them. `quorate member list` at that member says why.";
 const CHECK_CPU: &str =
     "Check the CPU limit and the swapping of that process with `top`, and move other programs away.";
@@ -136,7 +137,19 @@ fn cause_of_delay(facts: &ClusterFacts, member: &MemberFacts) -> Option<(String,
         return Some((reason, CHECK_LINK.to_owned()));
     }
     let cause = [member, leader].into_iter().find(|it| it.is_starved())?;
-    Some((format!("{} is slow. {}", member.name, starved(cause)), CHECK_CPU.to_owned()))
+    let state = member.unready.as_ref().map_or_else(|| "slow".to_owned(), |why| format!("not ready: {why}"));
+    Some((format!("{} is {state}. {}", member.name, starved(cause)), CHECK_CPU.to_owned()))
+}
+
+/// Whether a member is not ready for a reason that no disk explains.
+fn has_worse_problem_than_its_disk(facts: &ClusterFacts, member: &MemberFacts) -> bool {
+    member.unready.is_some() && !member.is_stalled() && facts.has_leader && !facts.waits_for_disks()
+}
+
+/// A slow disk that the [member's finding](member_finding) does not name.
+fn also_slow_disk(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFinding> {
+    let sync = member.slow_sync().filter(|_| has_worse_problem_than_its_disk(facts, member))?;
+    Some(finding(Degraded, slow_disk(&member.name, sync), CHECK_DISK))
 }
 
 /// Why a member is not [healthy](MemberFacts::is_healthy).
@@ -166,7 +179,7 @@ fn member_finding(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFi
         return Some(finding(AtRisk, format!("The state of {name} differs from that of other members."), step));
     } else if member.is_full {
         (format!("The disk of {name} is full."), FREE_SPACE.to_owned())
-    } else if let Some(sync) = member.slow_sync() {
+    } else if let Some(sync) = member.slow_sync().filter(|_| !has_worse_problem_than_its_disk(facts, member)) {
         if member.is_healthy() || facts.waits_for_disks() {
             return Some(finding(Degraded, slow_disk(name, sync), CHECK_DISK));
         }

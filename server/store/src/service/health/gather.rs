@@ -38,9 +38,11 @@ pub(super) struct MemberReport {
     matched: Vec<(u64, u64)>,
     /// The members that did not respond to the last ping.
     misses: Vec<u64>,
-    /// The others, each with its round trip.
-    round_trips_us: Vec<(u64, u64)>,
+    /// The others, each with its round trip; `None` from an older version.
+    round_trips_us: Option<Vec<(u64, u64)>>,
     sync: Option<SyncStatus>,
+    /// What the other members that respond have announced, if their disks are stalled.
+    stalled_peers: Vec<(u64, SyncStatus)>,
     pause_us: u64,
     is_full: bool,
     space: Option<VolumeSpace>,
@@ -88,6 +90,7 @@ impl Service {
         let matched =
             metrics.peers.iter().filter_map(|(id, peer)| Some((id.0, peer.matched_index.filter(|at| *at > 0)?)));
         let round_trips = metrics.peers.iter().filter_map(|(id, peer)| Some((id.0, micros(peer.last_round_trip?))));
+        let disks = metrics.peers.iter().filter_map(|(id, peer)| Some((id.0, pinged_sync(peer)?)));
         MemberReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             has_read,
@@ -99,8 +102,9 @@ impl Service {
             applied_index: metrics.applied_index,
             matched: matched.collect(),
             misses: self.node.cluster().unreachable.keys().map(|id| id.0).collect(),
-            round_trips_us: round_trips.collect(),
+            round_trips_us: Some(round_trips.collect()),
             sync: metrics.disk.map(sync_status),
+            stalled_peers: disks.filter(|(_, sync)| sync.stalled).collect(),
             pause_us: micros(metrics.longest_pause),
             is_full: self.node.disk_full(),
             space,
@@ -119,8 +123,10 @@ impl Service {
             (member.id, Observation { reachable, candidate: member.status == NodeStatus::Candidate })
         });
         let observed: BTreeMap<_, _> = observed.collect();
-        // A slow cluster may complete no read in time. But a leader takes a while to notice that its quorum is gone.
-        let has_quorum = membership.has_quorum(|id| observed.get(&id).is_some_and(|it| it.reachable));
+        // A slow cluster may complete no read in time. But a leader takes a while to notice that its quorum is gone,
+        // and it keeps a quorum whose state machines are stuck.
+        let is_ready = |id| observed.get(&id).is_some_and(|it| it.reachable) && !reports.says_unready(id);
+        let has_quorum = membership.has_quorum(is_ready);
         let newest = reports.newest().or_else(|| reports.of_leader().filter(|_| has_quorum));
         let leader = newest.and_then(|newest| newest.leader.map(NodeId)).or(cluster.leader);
         let has_leader = newest.is_some();
@@ -166,6 +172,11 @@ fn sync_status(disk: DiskLatency) -> SyncStatus {
     SyncStatus { latency_us: micros(disk.sync), waiting_us: micros(disk.waiting), stalled: disk.is_stalled }
 }
 
+/// What a peer has announced in its response to the last ping.
+fn pinged_sync(peer: &PeerMetrics) -> Option<SyncStatus> {
+    peer.last_round_trip.and(peer.disk).map(sync_status)
+}
+
 /// The responses of the queried members, and what this node knows from its pings.
 struct MemberReports {
     responses: BTreeMap<NodeId, Result<MemberReport, FanoutError>>,
@@ -182,6 +193,10 @@ impl MemberReports {
         self.all().filter(|report| report.has_read).max_by_key(|report| report.term)
     }
 
+    fn says_unready(&self, id: NodeId) -> bool {
+        matches!(self.responses.get(&id), Some(Ok(report)) if report.unready.is_some())
+    }
+
     /// The report of a member that leads a quorum.
     fn of_leader(&self) -> Option<&MemberReport> {
         self.all().filter(|report| report.leads_quorum).max_by_key(|report| report.term)
@@ -195,7 +210,10 @@ impl MemberReports {
         }
         let leads = self.newest().is_some_and(|newest| newest.leader == Some(id.0));
         let is_long_silent = self.pings.get(&id).is_some_and(|peer| peer.silent_for > ALL_PINGS_FAIL_WITHIN);
-        let reaches = |report: &MemberReport| report.round_trips_us.iter().any(|(peer, _)| *peer == id.0);
+        let reaches = |report: &MemberReport| match &report.round_trips_us {
+            Some(round_trips) => round_trips.iter().any(|(peer, _)| *peer == id.0),
+            None => !report.misses.contains(&id.0),
+        };
         leads || (is_long_silent && self.all().any(reaches))
     }
 
@@ -218,6 +236,13 @@ impl MemberReports {
         Some(leader.committed_index.saturating_sub(*matched))
     }
 
+    /// What a member without a report has told this node, or another, about its disk.
+    fn announced_sync(&self, id: NodeId) -> Option<SyncStatus> {
+        let mut stalled = self.all().flat_map(|report| &report.stalled_peers);
+        let told_another = stalled.find(|(peer, _)| *peer == id.0).map(|(_, sync)| *sync);
+        self.pings.get(&id).and_then(pinged_sync).or(told_another)
+    }
+
     fn member(&self, member: MemberStatus, cluster: &ClusterStatus) -> MemberFacts {
         let id = member.id;
         let lag_entries = self.lag_entries(member.id);
@@ -234,8 +259,7 @@ impl MemberReports {
         };
         // Members announce their client addresses in ping responses.
         let known = cluster.nodes.iter().find(|known| known.id == id).unwrap_or(&member);
-        let pinged_disk = self.pings.get(&id).and_then(|peer| peer.last_round_trip.and(peer.disk));
-        let round_trips = report.iter().flat_map(|report| &report.round_trips_us);
+        let round_trips = report.iter().flat_map(|report| report.round_trips_us.iter().flatten());
         MemberFacts {
             id,
             role: member.status,
@@ -244,7 +268,7 @@ impl MemberReports {
             lag_entries,
             space: report.and_then(|report| report.space),
             certificates: report.map(|report| report.certificates.clone()).unwrap_or_default(),
-            sync: report.map_or_else(|| pinged_disk.map(sync_status), |report| report.sync),
+            sync: report.map_or_else(|| self.announced_sync(id), |report| report.sync),
             round_trips_us: round_trips.map(|(peer, round_trip_us)| (NodeId(*peer), *round_trip_us)).collect(),
             pause: Duration::from_micros(report.map_or(0, |report| report.pause_us)),
             is_indirect: self.is_indirect(id),
