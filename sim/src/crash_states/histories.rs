@@ -31,6 +31,7 @@ pub(crate) const ALL: &[CrashHistory] = &[
     },
     log("append", &[], &[Append(1, 0, 1, 60), Append(1, 1, 3, 90), Idle]),
     log("batches", &[], &[Append(1, 0, 1, 700), Append(1, 1, 2, 60), Append(1, 2, 5, 900), Idle]),
+    log("first vote", &[], &[Vote(1, 1, false)]),
     log("vote", &[], &[Vote(1, 1, false), Vote(1, 1, true), Vote(2, 2, false)]),
     log(
         "vote then append",

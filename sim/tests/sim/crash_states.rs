@@ -55,7 +55,7 @@ fn planted_bugs_are_found() {
 fn planted_bugs_are_found_by_corruption() {
     for (bug, history) in [
         (PlantedBug::SealsAreLost, "append"),
-        (PlantedBug::SealsAreLost, "vote"),
+        (PlantedBug::SealsAreLost, "first vote"),
         (PlantedBug::TruncatesCorruption, "append"),
         (PlantedBug::TruncatesCorruption, "roll"),
     ] {

@@ -131,8 +131,14 @@ impl<S: Subject> Judge<'_, S> {
     async fn judge(&self, first_term: u64) -> Result<(), Violation> {
         let noticed_ns = after(NOTICED_WITHIN);
         self.await_service().await?;
-        let steady_from = (global_now(), self.term());
+        let mut steady_from = (global_now(), self.term());
         SimRuntime::sleep(STEADY_FOR.max(Duration::from_nanos(noticed_ns.saturating_sub(global_now())))).await;
+        if steady_from.1 != self.term() {
+            // A leader with a bad disk serves for a few seconds before it hands over.
+            self.await_service().await?;
+            steady_from = (global_now(), self.term());
+            SimRuntime::sleep(STEADY_FOR).await;
+        }
         let term = self.term();
         let serving = self.await_service().await?;
         let terms = self.term() - first_term;
