@@ -1,4 +1,4 @@
-"""Three nodes of one system, each on its own host, with default timeouts."""
+"""Three nodes of one system, each on its own host."""
 
 from typing import NamedTuple
 
@@ -29,19 +29,19 @@ class Member(Node):
         # The strace that delays this node's syncs.
         self.tracer = None
 
-    def start(self, system, quorate, etcd):
+    def start(self, system, quorate, etcd, flags):
         command = {
             "quorate": [quorate, *self.quorate_flags()],
             "dialect": [quorate, "--dialect", "etcd", *self.etcd_flags()],
             "etcd": [etcd, *self.etcd_flags()],
         }[system]
-        self.spawn([*self.host.enter, *command])
+        self.spawn([*self.host.enter, *command, *flags])
 
-    def put(self):
+    def put(self, timeout_s=WRITE_TIMEOUT_S):
         """Returns the error, or None if the write was acknowledged."""
         request = protobuf.message(self.name, "v" * 100)
         try:
-            self.channel.unary_unary("/etcdserverpb.KV/Put")(request, timeout=WRITE_TIMEOUT_S)
+            self.channel.unary_unary("/etcdserverpb.KV/Put")(request, timeout=timeout_s)
         except grpc.RpcError as error:
             return f"{error.code().name}: {error.details()}"
         return None
@@ -66,12 +66,12 @@ class Member(Node):
 
 
 class Cluster:
-    def __init__(self, system, quorate, etcd, directory):
+    def __init__(self, system, quorate, etcd, directory, flags=()):
         """Returns when a write has succeeded at every node."""
         hosts = network.create_hosts(len(ROLES))
         self.members = as_cluster(Member(f"n{number}", directory, host) for number, host in enumerate(hosts, 1))
         for member in self.members:
-            member.start(system, quorate, etcd)
+            member.start(system, quorate, etcd, flags)
         for member in self.members:
             member.wait_ready()
             until(f"a write succeeds at {member.name}", lambda: member.put() is None)
