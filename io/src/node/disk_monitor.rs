@@ -27,7 +27,9 @@ impl NodeInner {
             Runtime::sleep(POLL_INTERVAL).await;
             self.ctx.log.probe_if_idle(POLL_INTERVAL);
             was_stalled = self.log_stall(was_stalled);
-            let latency = self.ctx.leader_term().and_then(|_| self.tracker.leading_latency());
+            // On a hung disk, consensus never reports that the term has ended.
+            let is_current = |term: &u64| self.ctx.log.vote().is_some_and(|vote| vote.term == *term);
+            let latency = self.ctx.leader_term().filter(is_current).and_then(|_| self.tracker.leading_latency());
             let Some(latency) = latency.filter(|it| LEADERSHIP.sync_latency_max.is_exceeded_by(*it)) else {
                 polls = 0;
                 continue;

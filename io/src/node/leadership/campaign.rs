@@ -1,8 +1,8 @@
 //! The election timer: when a node campaigns.
 //!
-//! The timer starts when the [promise](super::promise) to the last leader ends, when this node has synced a vote, and
-//! after each campaign. A campaign begins with a pre-vote, which fails while the nodes that it needs are syncing their
-//! votes. So an election that only waits for disks is not interrupted, however slow they are.
+//! The timer starts when the [promise](super::promise) to the last leader ends, when the votes of an election are
+//! synced, and after each campaign. A campaign begins with a pre-vote, which fails while the nodes that it needs are
+//! syncing their votes. So an election that only waits for disks is not interrupted, however slow they are.
 
 use std::time::Duration;
 
@@ -71,8 +71,8 @@ impl LeaderState {
             let round_trip = self.ctx.round_trip();
             let spread = max - min + round_trip * SPREAD_ROUND_TRIPS;
             let timeout = min + round_trip * WAIT_ROUND_TRIPS + spread.mul_f64(share);
-            let vote_saved_at = self.ctx.log.vote_saved_at().unwrap_or(now);
-            let from = started.max(vote_saved_at).max(self.promised_until().unwrap_or(started));
+            let votes_synced_at = self.votes_synced_at().unwrap_or(now);
+            let from = started.max(votes_synced_at).max(self.promised_until().unwrap_or(started));
             let left = (from + timeout).saturating_duration_since(now);
             if now > from + timeout + self.ctx.heartbeat() && !was_late {
                 // Processes that were paused together would campaign together, and before reading their sockets.

@@ -6,6 +6,7 @@
 //! are two steps, so no request of an older leader is accepted between them.
 
 use std::sync::Mutex;
+use std::time::Duration;
 
 use quorate_core::wire::{VoteRequest, VoteResponse, WriteError};
 use quorate_core::{NodeId, Vote, probe};
@@ -13,6 +14,9 @@ use quorate_core::{NodeId, Vote, probe};
 use super::LeaderState;
 use crate::platform::{Instant, Moment};
 use crate::sync::lock;
+
+/// Twice the slowest sync with which a quorum must make progress.
+const VOTES_WAIT_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 pub(super) struct VoterState {
@@ -67,6 +71,15 @@ impl LeaderState {
         }
     }
 
+    /// When a quorum has probably synced its votes in this node's last election; `None` while this node syncs its own.
+    /// Disks of equal speed can differ by two syncs: a flush may be in flight, or a segment may be full.
+    pub(super) fn votes_synced_at(&self) -> Option<Moment> {
+        let saved_at = self.ctx.log.vote_saved_at()?;
+        let is_open = self.ctx.log.vote().is_some_and(|vote| !vote.committed);
+        let latency = is_open.then(|| self.tracker.leading_latency()).flatten().unwrap_or_default();
+        Some(saved_at + (2 * latency).min(VOTES_WAIT_MAX))
+    }
+
     /// Prepares a vote in `term`. `None` if this node has promised not to, to a leader that has not `given_up`.
     pub(super) fn begin_voting(&self, term: u64, given_up: impl Fn(NodeId) -> bool) -> Option<VotingGuard<'_>> {
         let mut state = lock(&self.voter);
@@ -83,9 +96,9 @@ impl LeaderState {
         let own = self.ctx.log.vote().unwrap_or_default();
         let rejection =
             || VoteResponse { vote: self.ctx.consensus.soft_state().vote, granted: false, last_log_id: None };
-        // That election is not over. The pre-vote would be granted just before the vote, and start the next one.
-        if pre && own.node != own_id && self.ctx.log.vote_saved_at().is_none() {
-            probe!("leadership: a voter that is syncing its vote rejects a pre-vote");
+        // That election is not over. The pre-vote would start the next one, whose candidate would depose the winner.
+        if pre && own.node != own_id && self.votes_synced_at().is_none_or(|at| Moment::now() < at) {
+            probe!("leadership: a pre-vote is rejected while votes are being synced");
             return Ok(rejection());
         }
         // The request does not name the leader that has handed over, but its term does.

@@ -220,7 +220,10 @@ impl PeerTracker {
         let members = self.ctx.consensus.members();
         let peers = self.members();
         let round_trip = |id| if id == own { Some(Duration::ZERO) } else { peers.get(&id)?.round_trip };
-        let mut of_voters: Vec<_> = members.voters().filter(|id| Some(*id) != leader).filter_map(round_trip).collect();
+        // A voter whose disk hangs while it saves a vote responds only to pings.
+        let may_hang = |id: &NodeId| peers.get(id).and_then(|peer| peer.disk).is_some_and(|disk| disk.is_overdue());
+        let needed = members.voters().filter(|id| Some(*id) != leader && !may_hang(id));
+        let mut of_voters: Vec<_> = needed.filter_map(round_trip).collect();
         of_voters.sort_unstable();
         let of_quorum = of_voters.get(members.voters().count() / 2).or(of_voters.last()).copied();
         self.ctx.set_round_trip(of_quorum.max(leader.and_then(round_trip)).unwrap_or_default());

@@ -110,16 +110,23 @@ fn has_reported(member: &MemberHealth) -> bool {
 }
 
 impl Report {
-    /// Whether the cluster serves, and the responding node has heard from every member.
+    /// Whether the responding node has heard from every member, and is recent enough to know about their disks.
+    fn knows_all(&self) -> bool {
+        let members = &self.health.members;
+        let has_measurements = |member: &MemberHealth| member.sync.is_some() || !member.round_trips_us.is_empty();
+        members.iter().all(has_reported) && members.iter().any(has_measurements)
+    }
+
     fn is_complete(&self) -> bool {
-        self.health.verdict != HealthStatus::Down && self.health.members.iter().all(has_reported)
+        self.health.verdict != HealthStatus::Down && self.knows_all()
     }
 
     /// Higher for a better-informed report. A node that has lost its data knows nothing about the cluster.
-    fn rank(&self) -> (bool, bool, usize) {
+    fn rank(&self) -> (bool, bool, bool, usize) {
         let ClusterHealth { verdict, node, members, .. } = &self.health;
         let is_member = members.iter().any(|member| member.name == *node);
-        (*verdict != HealthStatus::Down, is_member, members.iter().filter(|member| has_reported(member)).count())
+        let reported = members.iter().filter(|member| has_reported(member)).count();
+        (is_member && self.knows_all(), *verdict != HealthStatus::Down, is_member, reported)
     }
 }
 
@@ -175,6 +182,16 @@ mod tests {
         let reports = vec![report("n2", "at-risk", &["n2", "n3"]), report("n3", "at-risk", &["n1", "n2", "n3"])];
         assert_eq!(reports.iter().map(Report::is_complete).collect::<Vec<_>>(), [false, true]);
         assert_eq!(merge(reports).health.node, "n3");
+    }
+
+    #[test]
+    fn older_version_does_not_hide_stalled_disks() {
+        let mut older = report("n1", "at-risk", &["n1", "n2", "n3"]);
+        for member in &mut older.health.members {
+            member.sync = None;
+        }
+        assert!(!older.is_complete());
+        assert_eq!(merge(vec![older, report("n2", "down", &["n1", "n2", "n3"])]).health.node, "n2");
     }
 
     #[test]

@@ -112,7 +112,7 @@ const FREE_SPACE: &str = "Free space there, or make the volume larger, and check
 
 const CHECK_DISK: &str = "Check that volume with `iostat -x` and `dmesg`, and move other programs off it. Restarting \
                           the node does not help.";
-const CHECK_LINK: &str = "If it lasts, check the network between them. `quorate member list` at that member says why.";
+const CHECK_LINK: &str = "If it lasts, check the network between them. `quorate member list` at either one says why.";
 const CHECK_CPU: &str =
     "Check the CPU limit and the swapping of that process with `top`, and move other programs away.";
 
@@ -170,7 +170,8 @@ fn member_finding(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFi
         (format!("{name} does not respond ({why})."), step)
     } else if member.is_indirect {
         let node = &facts.node;
-        (format!("{name} responds to other members, but not to {node}."), CHECK_LINK.to_owned())
+        let reason = format!("The link between {node} and {name} is broken: {name} responds only to other members.");
+        (reason, CHECK_LINK.to_owned())
     } else if member.has_diverged {
         let step = format!(
             "Run `quorate backup FILE` at {name} and at another node, and report this bug. Then run `quorate member \

@@ -37,7 +37,8 @@ pub(super) fn if_stopped(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
 
 /// Whether the loss of this member's disk leaves every acknowledged write, and a quorum that can replace the member.
 pub(super) fn if_lost(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
-    let is_left = |other: &MemberFacts| other.id != member.id && other.is_reachable() && !other.has_diverged;
+    let can_store = |other: &MemberFacts| other.is_reachable() && !other.is_stalled() && !other.has_diverged;
+    let is_left = |other: &MemberFacts| other.id != member.id && can_store(other);
     // A write is on a majority of the voters, so another voter has it, and so does a member of every quorum.
     let is_needed =
         |other: &MemberFacts| is_left(other) && (facts.has_quorum(is_left) || facts.has_leader && other.is_healthy());
