@@ -223,8 +223,13 @@ impl History {
         writer.on_done();
         let before = self.durable;
         self.durable = self.tickets_before + usize::try_from(flush.through).expect("tickets are few");
-        let has_vote = self.pushed[before..self.durable].iter().any(|record| matches!(record, Record::Vote(_)));
-        assert!(flush.sealed || !has_vote, "a vote counts as saved before its seal is durable");
+        // A vote that only confirms the previous one promises nothing new.
+        let is_new_vote = |at: usize| match &self.pushed[at] {
+            Record::Vote(vote) => !vote.confirms(state_after(&self.pushed[..at]).vote),
+            _ => false,
+        };
+        let has_vote = (before..self.durable).any(is_new_vote);
+        assert!(flush.sealed || !has_vote, "a new vote counts as saved before its seal is durable");
         if flush.sealed {
             self.sealed = self.durable;
         }
