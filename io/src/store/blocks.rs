@@ -17,6 +17,8 @@
 //! - *A full disk* must not fail redb, which would then reject all operations. From the first write that runs out of
 //!   space, all writes [spill](BlockFile::is_spilled) to memory and redb considers them committed. [`BlockFile::flush`]
 //!   writes the spill in redb's order, each header after its blocks; until then the file holds an earlier commit.
+//!
+//! A crash discards a file that is still being built, so it [defers](BlockFile::defer_syncs) redb's syncs to its end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -141,6 +143,8 @@ struct Unsynced {
     sequence: u64,
     /// Whether the file may be truncated after its last valid block.
     trim: bool,
+    /// See [`BlockFile::defer_syncs`].
+    is_deferred: bool,
 }
 
 /// Writes are rejected: no disk worker job is using this file.
@@ -223,6 +227,20 @@ impl BlockFile {
         let unsynced = lock(&self.unsynced);
         let header = lock(&self.state).header.clone();
         self.put_header(&unsynced, &header)
+    }
+
+    /// Skips the syncs that order a commit, until [`BlockFile::sync_deferred`]. Creating a database and committing once
+    /// would otherwise take a dozen of them.
+    pub(super) fn defer_syncs(&self) {
+        lock(&self.unsynced).is_deferred = true;
+    }
+
+    /// Makes the last commit durable. Later commits sync as usual.
+    pub(super) fn sync_deferred(&self) -> io::Result<()> {
+        self.check_writable()?;
+        let mut unsynced = lock(&self.unsynced);
+        unsynced.is_deferred = false;
+        Ok(self.sync_blocks(&mut unsynced)?)
     }
 
     /// Makes writes spill on a full disk instead of failing redb.
@@ -393,11 +411,16 @@ impl BlockFile {
             unsynced.blocks = true;
             unsynced.groups.remove(&group);
         }
-        if unsynced.blocks {
-            self.sync()?;
-            unsynced.blocks = false;
-            unsynced.slice_bytes = 0;
+        if unsynced.blocks && !unsynced.is_deferred {
+            self.sync_blocks(unsynced)?;
         }
+        Ok(())
+    }
+
+    fn sync_blocks(&self, unsynced: &mut Unsynced) -> Result<(), BlockWriteError> {
+        self.sync()?;
+        unsynced.blocks = false;
+        unsynced.slice_bytes = 0;
         Ok(())
     }
 
@@ -417,11 +440,13 @@ impl BlockFile {
     }
 
     /// Writes one copy at a time, so that one is always valid. Any error but a full disk fences the file.
-    fn put_header(&self, _: &Unsynced, header: &Header) -> io::Result<()> {
+    fn put_header(&self, unsynced: &Unsynced, header: &Header) -> io::Result<()> {
         let bytes = header.encode(self.generation);
         for copy in [0, 1] {
             self.file.write_at(copy * HEADER_BYTES as u64, &bytes).map_err(|e| self.classify(e))?;
-            self.sync()?;
+            if !unsynced.is_deferred {
+                self.sync()?;
+            }
         }
         Ok(())
     }

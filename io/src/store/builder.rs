@@ -65,7 +65,9 @@ impl GenerationBuilder {
         let path = store_dir.path(generation);
         let file = disk.open(&path, OpenMode::CreateNew).map_err(|e| StoreError::io(&path, e))?;
         let file = DeferrableFile::new(file, store_dir.reserve.clone());
-        let file = open_database(store_dir, BlockFile::create(Box::new(file), generation))?;
+        let blocks = BlockFile::create(Box::new(file), generation);
+        blocks.defer_syncs();
+        let file = open_database(store_dir, blocks)?;
         file.set_obsolete(true);
         let writing = file.backing.blocks.write_guard();
         let summary = layout.map(|_| IndexSummary::default());
@@ -130,6 +132,7 @@ impl GenerationBuilder {
         let reader = file.database().begin_read().at(&file.backing)?;
         let writing = file.backing.blocks.write_guard();
         let summary = transaction.ok_or(StoreError::Stopped)?.commit(&file, manifest)?;
+        file.backing.blocks.sync_deferred().map_err(|e| StoreError::io(&file.backing.path, e))?;
         drop((writing, reader));
         let manifest = manifest.clone();
         let next_file = appender.next_file();

@@ -402,6 +402,26 @@ fn commit_is_atomic_under_power_loss() {
 }
 
 #[test]
+fn file_with_deferred_syncs_takes_one_and_is_then_crash_safe() {
+    let file = MemFile::default();
+    let blocks = Arc::new(BlockFile::create(Box::new(file.clone()), GENERATION));
+    blocks.defer_syncs();
+    let fixture = Fixture::start(file.clone(), blocks).unwrap();
+    fixture.put(&pairs(0)).unwrap();
+    fixture.put(&pairs(1)).unwrap();
+    fixture.blocks.sync_deferred().unwrap();
+    let journal = std::mem::take(&mut lock(&file.0).journal);
+    assert_eq!(journal.iter().filter(|op| **op == Op::Sync).count(), 1);
+    assert_eq!(journal.last(), Some(&Op::Sync));
+
+    let start = file.bytes();
+    assert_eq!(recover(&start), Ok(pairs(1)));
+    fixture.put(&pairs(2)).unwrap();
+    let journal = lock(&file.0).journal.clone();
+    check_crashes(&start, &journal, &pairs(1), &pairs(2));
+}
+
+#[test]
 fn commit_larger_than_the_cache_writes_its_pages_once() {
     let fx = Fixture::new(MemFile::default());
     let rows = Model::from_iter((0..3_000).map(|n| (n, vec![n as u8; if n % 100 == 0 { 9_000 } else { 900 }])));
