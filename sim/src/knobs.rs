@@ -22,6 +22,10 @@ const SLOWING: [&str; 2] = ["apply.sweep_keys_max", "apply.compaction_tick_"];
 /// The links of a single region.
 const SMALL_SOCKETS_LATENCY_US_MAX: u64 = 5_000;
 
+const QUEUE_FRAMES: &str = "config.queue_frames_max";
+/// More than the largest windows, and than all forwarded writes. Only a situation sets a shorter queue.
+const QUEUE_FRAMES_MIN: u64 = 72;
+
 const HEAVY_TIMEOUT: &str = "rejection.heavy_timeout";
 /// The heavy writes that may queue at a node after the faults: two clients each acquire and release two locks.
 const FINAL_HEAVY_WRITES: u64 = 8;
@@ -62,6 +66,9 @@ pub fn draw(seed: u64) -> BTreeMap<String, u64> {
         if rng.chance(CHANGED_PER_MILLE[choice as usize]) {
             values.insert(knob.name.to_owned(), draw_value(&knob.drawn, &mut rng));
         }
+    }
+    if let Some(frames) = values.get_mut(QUEUE_FRAMES) {
+        *frames = QUEUE_FRAMES_MIN.max(*frames);
     }
     values
 }

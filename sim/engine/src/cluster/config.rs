@@ -36,8 +36,8 @@ quorate_core::tuning! {
         stream_requests_max: usize = 64, drawn 6..=16;
         /// The window of a snapshot transfer.
         chunks_max: usize = 4, drawn 2..=3;
-        /// The send queue of a connection. More than the windows of a stream and of a transfer.
-        queue_frames_max: usize = 4_096, drawn 72..=128;
+        /// The send queue of a connection. It must exceed the windows of a stream and of a transfer.
+        queue_frames_max: usize = 4_096, drawn 12..=128;
         /// The concurrent requests of one connection.
         requests_max: usize = 8_192, drawn 4..=16;
         /// The concurrent inbound handshakes.

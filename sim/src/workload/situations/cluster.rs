@@ -106,13 +106,13 @@ pub(super) fn partition_after_forwarded_writes(it: &mut Situation) {
     it.fault(at_ms, 4_000, FaultSpec::Partition(vec![node]));
 }
 
-/// A whole window of small appends waits for a node that is cut off, and heartbeats fill the rest of the send queue.
+/// More writes are forwarded than the send queue has room for. The windows of appends and snapshots still fit.
 fn fill_send_queue(it: &mut Situation) {
     it.knob("config.socket_bytes", 1, 1);
-    it.knob("config.append_bytes_max", 64, 64);
-    it.knob("config.queue_frames_max", 72, 72);
-    it.plan.knobs.remove("config.stream_requests_max");
-    it.plan.knobs.remove("config.stream_bytes_max");
+    it.knob("config.writes_in_flight_max", 32, 32);
+    it.knob("config.stream_requests_max", 6, 6);
+    it.knob("config.chunks_max", 2, 2);
+    it.knob("config.queue_frames_max", 12, 16);
     // Each client soon waits for the node that is cut off.
     it.plan.workload.clients = 60;
     it.plan.workload.burst_ops = 3;
