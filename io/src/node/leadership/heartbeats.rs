@@ -10,34 +10,21 @@ use std::time::Duration;
 use quorate_core::probe;
 
 use super::LeaderState;
-use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
+use super::confirmation::Confirmation;
+use crate::platform::{AsyncRuntime, Instant, Runtime};
 use crate::raft::consensus::SoftState;
 
 /// At the default timeouts this outlasts the promise and the timer of a follower whose round trips take a second.
 const SILENT_PERIODS_MAX: u128 = 16;
-
-/// A quorum's latest acknowledgement in a term, and when this node learned of it. Its own age says less: between
-/// distant nodes it is a round trip old when it arrives.
-struct Confirmation {
-    term: u64,
-    acked: Option<Moment>,
-    noticed_at: Moment,
-}
 
 impl LeaderState {
     /// Sends heartbeats while this node leads others.
     pub(crate) async fn send_heartbeats(&self) {
         let mut watch = self.ctx.consensus.watch();
         let leads = |state: &SoftState| state.is_leader && state.others().next().is_some();
-        let mut last = Confirmation { term: 0, acked: None, noticed_at: Moment::now() };
         while watch.wait_until(leads).await.is_ok() {
-            let progress = self.ctx.consensus.progress();
-            let term = progress.term();
-            let acked = progress.quorum_acked().map(|(_, at)| at);
-            if (term, acked) != (last.term, last.acked) {
-                last = Confirmation { term, acked, noticed_at: Moment::now() };
-            }
-            let periods = whole_periods(last.noticed_at.elapsed(), 2 * self.ctx.election_timeout());
+            let Confirmation { term, noticed_at, .. } = self.poll_confirmation();
+            let periods = whole_periods(noticed_at.elapsed(), 2 * self.ctx.election_timeout());
             self.unconfirmed_term.store(if periods > 0 { term } else { 0 }, Ordering::Relaxed);
             let is_silent = periods > 0 && is_silent_in(periods, self.tracker.reaches_quorum());
             probe!("leadership: a leader without a quorum is silent", is_silent);

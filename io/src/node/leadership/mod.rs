@@ -1,8 +1,8 @@
 //! Leadership: leader contact, campaigning, failover, leases, cluster time and leadership transfer.
 //!
 //! openraft's timeouts are fixed when it starts, so the node does the timing of elections itself, and openraft the
-//! voting. All waits derive from [`NodeContext::election_timeout`], which grows with the measured round trip. None
-//! depends on the speed of a disk: the clock of an election stops while a vote is being synced.
+//! voting. All waits derive from [`NodeContext::election_timeout`], which grows with the measured round trip. Slow
+//! disks need no longer timeout: the clock of an election stops while votes are being synced.
 //!
 //! | role | decides | in |
 //! |---|---|---|
@@ -12,6 +12,7 @@
 
 mod campaign;
 mod change_permit;
+mod confirmation;
 pub(crate) mod contact;
 mod failover;
 mod heartbeats;
@@ -33,6 +34,7 @@ use super::disk::SpaceTracker;
 use super::lifecycle::Lifecycle;
 use super::tracker::PeerTracker;
 use crate::platform::Moment;
+use confirmation::Confirmation;
 use contact::LeaderContact;
 use promise::VoterState;
 use time::LeaderTime;
@@ -41,6 +43,7 @@ use time::LeaderTime;
 pub(crate) struct LeaderState {
     contact: Mutex<LeaderContact<Moment>>,
     voter: Mutex<VoterState>,
+    confirmation: Mutex<Confirmation>,
     /// The term in which this node leads without a quorum; 0 for none.
     unconfirmed_term: AtomicU64,
     time: LeaderTime<Moment>,
@@ -70,6 +73,7 @@ impl LeaderState {
         Self {
             contact: Mutex::new(LeaderContact::new()),
             voter: Mutex::default(),
+            confirmation: Mutex::new(Confirmation::none()),
             unconfirmed_term: AtomicU64::new(0),
             time: LeaderTime::new(),
             tasks: AtomicUsize::new(0),

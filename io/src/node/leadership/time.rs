@@ -11,7 +11,7 @@ use quorate_core::cluster_time::LeaderClock;
 use quorate_core::wire::{Response, ResponseEnvelope};
 
 use super::LeaderState;
-use crate::node::tracker::PeerState;
+use super::confirmation::Confirmation;
 use crate::platform::Instant;
 use crate::request::view::View;
 use crate::store::StoreView;
@@ -51,19 +51,14 @@ impl LeaderState {
     /// Records the latest quorum confirmation. Returns the leader's term if a tick is due.
     pub(crate) fn advance_time(&self) -> Option<u64> {
         // While full or stalled disks prevent writes, clients cannot renew anything.
-        if !self.has_cluster_time() || self.space.no_space_to_commit() || self.waits_for_disks() {
+        if !self.has_cluster_time() || self.space.no_space_to_commit() || self.tracker.quorum_cannot_write() {
             return None;
         }
-        let (term, at) = self.ctx.consensus.progress().quorum_acked()?;
+        let Confirmation { term, acked: Some(_), noticed_at } = self.poll_confirmation() else { return None };
         // First read the time that the previous confirmation covers.
         let led_ns = self.read_clock_ns(term);
-        lock(&self.time.clock).confirm(term, at.saturating_duration_since(self.time.started));
+        lock(&self.time.clock).confirm(term, noticed_at.saturating_duration_since(self.time.started));
         self.ctx.store.is_tick_due(term, led_ns).then_some(term)
-    }
-
-    fn waits_for_disks(&self) -> bool {
-        let cannot_write = |peer: &PeerState| peer.disk_full || peer.disk.is_some_and(|disk| disk.is_stalled);
-        self.tracker.no_quorum_without(cannot_write) || self.tracker.check_quorum_of_disks().is_err()
     }
 
     /// Records the time in a leader's response.
@@ -91,7 +86,7 @@ impl LeaderState {
     /// How long this node has led in this term, in nanoseconds.
     fn read_clock_ns(&self, term: u64) -> u64 {
         let now = self.time.started.elapsed();
-        // Time counts for one election timeout after a quorum has confirmed the leader.
+        // Time counts for one election timeout after this node has noticed a quorum's confirmation.
         lock(&self.time.clock).read(term, now, self.ctx.election_timeout())
     }
 }

@@ -86,6 +86,12 @@ impl PeerTracker {
         Err(format!("no write can commit, because the disk is stalled at {}", names.join(", ")))
     }
 
+    /// Whether full or stalled disks leave no quorum that can write.
+    pub(crate) fn quorum_cannot_write(&self) -> bool {
+        let cannot_write = |peer: &PeerState| peer.disk_full || peer.disk.is_some_and(|disk| disk.is_stalled);
+        self.no_quorum_without(cannot_write) || self.check_quorum_of_disks().is_err()
+    }
+
     /// Whether this node follows a leader that announces a quorum with fast disks, which this node may not reach.
     fn leader_can_commit(&self) -> bool {
         let Some(leader) = self.ctx.consensus.leader() else { return false };
