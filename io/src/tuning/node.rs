@@ -124,8 +124,8 @@ quorate_core::tuning! {
         in_flight_min: usize = 16, drawn 1..=4;
         /// How long a batch waits for those in flight at most, so that replication over a slow link stays pipelined.
         in_flight_delay_max: Duration = ms(4), drawn ms(1)..=ms(10);
-        /// A round of reads delays the next one for at most this long. It ends within an election timeout, which bounds
-        /// the number of rounds in flight.
+        /// A round of reads delays the next one for at most this long. Its timeout bounds the number of rounds in
+        /// flight.
         reads_overlap_after: Duration = ms(10), drawn ms(1)..=ms(8);
     }
 

@@ -4,6 +4,7 @@
 mod applied;
 mod single_flight;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use super::leadership::LeaderState;
 use super::lifecycle::Lifecycle;
 use super::requests::RequestContext;
 use super::siblings::wait_for_siblings;
-use crate::platform::{AsyncRuntime, Platform, Runtime};
+use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Runtime};
 use crate::raft::consensus::AttemptResult;
 use crate::request::view::View;
 use crate::request::{Consistency, ReadError};
@@ -220,17 +221,26 @@ impl ReadPath {
     }
 
     async fn confirm_leadership(&self) -> AttemptResult<LogId> {
-        if self.ctx.leader_term().is_some_and(|term| self.leaders.is_unconfirmed(term)) {
+        let term = self.ctx.leader_term();
+        let is_unconfirmed = || term.is_some_and(|term| self.leaders.is_unconfirmed(term));
+        if is_unconfirmed() {
             return AttemptResult::Retry(Reason::NoLeader);
         }
-        // After an election timeout there may be a new leader.
-        let round = Runtime::timeout(self.ctx.election_timeout(), self.ctx.consensus.read_index());
+        let leads_quorum = || self.ctx.leader_term() == term && !is_unconfirmed();
+        let round = self.await_round(self.ctx.consensus.read_index(), leads_quorum);
         round.await.unwrap_or(AttemptResult::Retry(Reason::Timeout))
     }
 
     async fn forward_read_index(&self) -> AttemptResult<LogId> {
-        let Some((_, target)) = self.ctx.other_leader() else { return AttemptResult::Retry(Reason::NoLeader) };
-        let response = self.ctx.transport.request(&target, &Request::ReadIndex, self.ctx.election_timeout()).await;
+        let Some((leader, target)) = self.ctx.other_leader() else { return AttemptResult::Retry(Reason::NoLeader) };
+        let hears_leader = || {
+            let is_recent = self.leaders.since_last_contact() < self.ctx.election_timeout();
+            is_recent && self.ctx.consensus.leader() == Some(leader)
+        };
+        let request = self.ctx.transport.request(&target, &Request::ReadIndex, self.round_timeout());
+        let Some(response) = self.await_round(request, hears_leader).await else {
+            return AttemptResult::Retry(Reason::Unreachable("the leader did not respond in time".to_owned()));
+        };
         match response.map(|response| self.leaders.record_leader_time(response)) {
             Ok(Response::ReadIndex(index)) => AttemptResult::Done(index),
             Ok(Response::NotLeader(_)) => AttemptResult::Retry(Reason::NoLeader),
@@ -238,5 +248,31 @@ impl ReadPath {
             Ok(_) => AttemptResult::Retry(Reason::Invalid(UNEXPECTED_RESPONSE.into())),
             Err(e) => AttemptResult::Retry(Reason::Unreachable(e.to_string())),
         }
+    }
+
+    /// Gives the round up after an election timeout, because there may be a new leader. But it waits while
+    /// `leader_works`: a retry with the same leader would be just as slow, and no read would ever complete.
+    async fn await_round<T: Send>(
+        &self,
+        round: impl Future<Output = T> + Send,
+        leader_works: impl Fn() -> bool,
+    ) -> Option<T> {
+        let mut round = pin!(round);
+        let started = Moment::now();
+        let mut wait = self.ctx.election_timeout();
+        loop {
+            if let Ok(result) = Runtime::timeout(wait, round.as_mut()).await {
+                return Some(result);
+            }
+            if !leader_works() || started.elapsed() >= self.round_timeout() {
+                return None;
+            }
+            probe!("reads: a round outlasts the election timeout under a working leader");
+            wait = self.ctx.heartbeat();
+        }
+    }
+
+    fn round_timeout(&self) -> Duration {
+        self.ctx.config.request_timeout.max(self.ctx.election_timeout())
     }
 }
