@@ -207,6 +207,9 @@ pub struct MemberAnnouncement {
     /// Its longest round trip to a member, in microseconds.
     #[prost(uint64, tag = "48")]
     pub longest_round_trip_us: u64,
+    /// For how long it repeatedly gets no CPU time, in microseconds.
+    #[prost(uint64, tag = "49")]
+    pub recurring_pause_us: u64,
 }
 
 /// The [`Digest`](crate::Digest) of a replica at one entry.

@@ -85,7 +85,8 @@ impl NodeContext {
         Duration::from_millis(self.config.timing.heartbeat_ms())
     }
 
-    /// The round trip to the leader, or to the closest quorum without it, whichever is longer.
+    /// The longest of the round trips to the leader, to the candidate that this node has voted for, and to the closest
+    /// quorum without the leader. It includes slower disks and recurring pauses: see `tracker/round_trips.rs`.
     pub(crate) fn round_trip(&self) -> Duration {
         Duration::from_micros(self.round_trip_us.load(Ordering::Relaxed))
     }

@@ -18,7 +18,8 @@
 //!   space, all writes [spill](BlockFile::is_spilled) to memory and redb considers them committed. [`BlockFile::flush`]
 //!   writes the spill in redb's order, each header after its blocks; until then the file holds an earlier commit.
 //!
-//! A crash discards a file that is still being built, so it [defers](BlockFile::defer_syncs) redb's syncs to its end.
+//! A crash discards a file that is still being built, so its syncs are [deferred](BlockFile::defer_syncs) until it is
+//! complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -399,7 +400,7 @@ impl BlockFile {
         })
     }
 
-    /// Makes the blocks and their checksums durable.
+    /// Makes the blocks and their checksums durable, unless syncs are deferred.
     fn put_sums(&self, unsynced: &mut Unsynced) -> Result<(), BlockWriteError> {
         while let Some(group) = unsynced.groups.first().copied() {
             let bytes: Vec<u8> = {
@@ -439,7 +440,8 @@ impl BlockFile {
         Ok(())
     }
 
-    /// Writes one copy at a time, so that one is always valid. Any error but a full disk fences the file.
+    /// Writes and syncs one copy at a time, so that one is always valid, unless syncs are deferred. Any error but a
+    /// full disk fences the file.
     fn put_header(&self, unsynced: &Unsynced, header: &Header) -> io::Result<()> {
         let bytes = header.encode(self.generation);
         for copy in [0, 1] {

@@ -67,7 +67,8 @@ impl LeaderState {
         let is_healthy = |peer: &PeerState| {
             let has_problem = peer.disk_full || peer.leader_unreachable || peer.diverged_at.is_some();
             let is_connected = peer.reachable && peer.reachable_voters >= reachable_voters;
-            is_connected && !has_problem && peer.leading_latency <= latency_max
+            let is_fast = peer.leading_latency <= latency_max && peer.recurring_pause.is_zero();
+            is_connected && !has_problem && is_fast
         };
         let members = progress.members();
         let peers = self.tracker.members();

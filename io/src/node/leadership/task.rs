@@ -150,8 +150,8 @@ impl LeaderState {
             if !has_warned && self.ctx.is_leader() && 2 * round_trip + self.ctx.heartbeat() > self.lease_length() {
                 has_warned = true;
                 tracing::warn!(
-                    "a task on the leader waits for its lease, which is too short for round trips of {} ms: give every \
-                     node a minimum election timeout of at least {} ms",
+                    "a task on the leader waits for its lease, which is too short for round trips or pauses of {} ms: \
+                     give every node a minimum election timeout of at least {} ms",
                     round_trip.as_millis(),
                     (3 * (round_trip + self.ctx.heartbeat())).as_millis(),
                 );

@@ -1,7 +1,9 @@
 //! A node's knowledge of its peers, one record each. (The transport tracks the identity of each peer's process.)
 
+mod chosen_term;
 mod disks;
 pub(crate) mod missing;
+mod round_trips;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -68,6 +70,8 @@ pub(crate) struct PeerState {
     pub(crate) reachable_voters: u32,
     /// The member's longest round trip to another.
     pub(crate) longest_round_trip: Duration,
+    /// For how long the member repeatedly gets no CPU time; usually zero.
+    pub(crate) recurring_pause: Duration,
     /// Whether the member cannot connect to its leader.
     pub(crate) leader_unreachable: bool,
     pub(crate) disk_full: bool,
@@ -124,6 +128,7 @@ impl PeerState {
         self.leader_priority = announcement.leader_priority;
         self.reachable_voters = announcement.reachable_voters;
         self.longest_round_trip = Duration::from_micros(announcement.longest_round_trip_us);
+        self.recurring_pause = Duration::from_micros(announcement.recurring_pause_us);
     }
 
     pub(crate) fn record_missed_ping(&mut self) {
@@ -169,26 +174,8 @@ impl PeerTracker {
             chosen_term,
             longest_round_trip_us: micros(self.longest_round_trip()),
             reachable_voters: self.reachable_voters(),
+            recurring_pause_us: micros(self.ctx.pauses.recurring()),
         }
-    }
-
-    /// Records that an operator has chosen the leader of `term`.
-    pub(crate) fn record_chosen_term(&self, term: u64) {
-        *lock(&self.chosen_term) = (term, Moment::now());
-    }
-
-    /// The same from a peer's announcement. All members repeat it, because the operator may stop the old leader.
-    pub(crate) fn learn_chosen_term(&self, term: u64) {
-        let mut chosen = lock(&self.chosen_term);
-        if term > chosen.0 {
-            *chosen = (term, Moment::now());
-        }
-    }
-
-    /// How long ago an operator has chosen the leader of `term`, if at all.
-    pub(crate) fn chosen_for(&self, term: u64) -> Option<Duration> {
-        let (chosen, since) = *lock(&self.chosen_term);
-        (chosen == term).then(|| since.elapsed())
     }
 
     /// How many voters this node reaches, including itself.
@@ -200,33 +187,6 @@ impl PeerTracker {
     pub(crate) fn reaches_quorum(&self) -> bool {
         let membership = self.ctx.consensus.members().membership();
         membership.has_quorum(|id| id == self.ctx.node_id() || self.is_reachable(id))
-    }
-
-    /// The longest round trip to a member that has responded to its last ping.
-    pub(crate) fn longest_round_trip(&self) -> Duration {
-        self.members().values().filter_map(|peer| peer.round_trip).max().unwrap_or_default()
-    }
-
-    /// The same for this node and all those members together.
-    pub(crate) fn longest_known_round_trip(&self) -> Duration {
-        let with_theirs = |peer: &PeerState| Some(peer.round_trip?.max(peer.longest_round_trip));
-        self.members().values().filter_map(with_theirs).max().unwrap_or_default()
-    }
-
-    /// Derives [`NodeContext::round_trip`] from the last pings. A distant voter that no election needs does not count.
-    pub(crate) fn adapt_round_trip(&self) {
-        let own = self.ctx.node_id();
-        let leader = self.ctx.consensus.leader().filter(|leader| *leader != own);
-        let members = self.ctx.consensus.members();
-        let peers = self.members();
-        let round_trip = |id| if id == own { Some(Duration::ZERO) } else { peers.get(&id)?.round_trip };
-        // A voter whose disk hangs while it saves a vote responds only to pings.
-        let may_hang = |id: &NodeId| peers.get(id).and_then(|peer| peer.disk).is_some_and(|disk| disk.is_overdue());
-        let needed = members.voters().filter(|id| Some(*id) != leader && !may_hang(id));
-        let mut of_voters: Vec<_> = needed.filter_map(round_trip).collect();
-        of_voters.sort_unstable();
-        let of_quorum = of_voters.get(members.voters().count() / 2).or(of_voters.last()).copied();
-        self.ctx.set_round_trip(of_quorum.max(leader.and_then(round_trip)).unwrap_or_default());
     }
 
     pub(crate) fn is_reachable(&self, id: NodeId) -> bool {
