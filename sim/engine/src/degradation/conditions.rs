@@ -16,6 +16,8 @@ use crate::trace::Event;
 const SYNC_MS_MAX: u64 = 1_500;
 const ROUND_TRIP_MS_MAX: u64 = 600;
 
+/// The timeout of a ping, and the longest round trip that one condition causes.
+const PING_MS_MAX: u64 = 1_000;
 /// Longer than any run.
 const FOREVER: Duration = Duration::from_secs(24 * 3_600);
 /// How long a starved process runs between two pauses.
@@ -142,6 +144,11 @@ impl Conditions {
     /// Whether they can do so within the promised latency.
     pub(super) fn are_close(&self, a: u32, b: u32) -> bool {
         self.are_connected(a, b) && (a == b || self.round_trip_ms(a, b) <= ROUND_TRIP_MS_MAX)
+    }
+
+    /// Whether each of them responds to a ping of the other in time. Several conditions together can prevent that.
+    pub(super) fn are_within_ping(&self, a: u32, b: u32) -> bool {
+        self.are_connected(a, b) && (a == b || self.round_trip_ms(a, b) <= PING_MS_MAX)
     }
 
     fn round_trip_ms(&self, a: u32, b: u32) -> u64 {

@@ -46,8 +46,10 @@ impl Observation<'_> {
         if !report.is_down && !self.conditions.can_commit(None) {
             return Err("is not down, but no write can commit".to_owned());
         }
-        // A node that is cut off from all serving ones cannot know better.
-        if report.is_down && self.serving.iter().any(|other| self.conditions.are_close(self.node, *other)) {
+        // A node cannot know better if it is cut off from all serving ones, or if their pings of the leader time out.
+        let pings_leader = |other| self.leader.is_none_or(|leader| self.conditions.are_within_ping(other, leader));
+        let is_witness = |other: &u32| self.conditions.are_close(self.node, *other) && pings_leader(*other);
+        if report.is_down && self.serving.iter().any(is_witness) {
             return Err("is down, but writes succeed".to_owned());
         }
         Ok(())

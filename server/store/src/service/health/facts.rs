@@ -152,18 +152,24 @@ impl ClusterFacts {
         self.members.iter().filter(is_cut_off).collect()
     }
 
-    /// Whether another voter could lead: it forms a quorum with the healthy voters that it is connected to.
-    pub(super) fn survives_without(&self, gone: &MemberFacts) -> bool {
-        let is_left = |member: &MemberFacts| member.id != gone.id && member.is_healthy();
-        let could_lead = |next: &MemberFacts| self.has_quorum(|other| is_left(other) && next.is_linked_to(other));
-        self.voters(is_left).into_iter().any(could_lead)
+    /// Whether one of the voters for which `counts` holds could lead: it is linked to a quorum of them.
+    fn has_linked_quorum(&self, counts: impl Fn(&MemberFacts) -> bool) -> bool {
+        let could_lead = |next: &MemberFacts| self.has_quorum(|other| counts(other) && next.is_linked_to(other));
+        self.voters(&counts).into_iter().any(could_lead)
     }
 
-    /// Whether some disks are stalled, and no voter that can write is linked to a quorum of such voters.
+    /// Whether another healthy voter could lead.
+    pub(super) fn survives_without(&self, gone: &MemberFacts) -> bool {
+        self.has_linked_quorum(|member| member.id != gone.id && member.is_healthy())
+    }
+
+    /// Whether some disks are stalled, and none of the voters that can write could lead.
     pub(super) fn waits_for_disks(&self) -> bool {
-        let can_write = |member: &MemberFacts| member.is_reachable() && !member.is_stalled() && !member.is_full;
-        let could_lead = |next: &MemberFacts| self.has_quorum(|other| can_write(other) && next.is_linked_to(other));
-        !self.voters(MemberFacts::is_stalled).is_empty() && !self.voters(can_write).into_iter().any(could_lead)
+        // The links of an indirect member are unknown. If it could lead, a stalled leader would hand over to it.
+        let has_stalled_leader = self.leader().is_some_and(MemberFacts::is_stalled);
+        let is_available = |member: &MemberFacts| member.is_reachable() && !(member.is_indirect && has_stalled_leader);
+        let can_write = |member: &MemberFacts| is_available(member) && !member.is_stalled() && !member.is_full;
+        !self.voters(MemberFacts::is_stalled).is_empty() && !self.has_linked_quorum(can_write)
     }
 
     /// How many more voters may fail, whichever they are.
