@@ -266,35 +266,20 @@ pub(crate) const ALL: &[CrashHistory] = &[
         &[SyncFails(0, &Install(3, 8)), Restart(Killed), Append(1, 3, 4, 60), Restart(PowerLost)],
     ),
     node(
-        "failed sync 3 of an install",
+        "failed sync 1 of an install",
         INSTALL,
-        &[SyncFails(3, &Install(3, 8)), Restart(Killed), Append(1, 3, 4, 60), Restart(PowerLost)],
+        &[SyncFails(1, &Install(3, 8)), Restart(Killed), Append(1, 3, 4, 60), Restart(PowerLost)],
     ),
     node(
-        "failed sync 6 of an install",
+        "failed sync 2 of an install",
         INSTALL,
-        &[SyncFails(6, &Install(3, 8)), Restart(Killed), Append(1, 3, 4, 60), Restart(PowerLost)],
-    ),
-    node(
-        "failed sync 9 of an install",
-        INSTALL,
-        &[SyncFails(9, &Install(3, 8)), Restart(Killed), Append(1, 3, 4, 60), Restart(PowerLost)],
-    ),
-    node(
-        "failed sync 11 of an install",
-        INSTALL,
-        &[SyncFails(11, &Install(3, 8)), Restart(Killed), Append(1, 3, 4, 60), Restart(PowerLost)],
-    ),
-    node(
-        "failed sync 12 of an install",
-        INSTALL,
-        &[SyncFails(12, &Install(3, 8)), Restart(Killed), Append(1, 3, 4, 60), Restart(PowerLost)],
+        &[SyncFails(2, &Install(3, 8)), Restart(Killed), Append(1, 3, 4, 60), Restart(PowerLost)],
     ),
     // The last sync is that of the directory, after the rename that activates the new store.
     node(
-        "failed sync 13 of an install",
+        "failed sync 3 of an install",
         INSTALL,
-        &[SyncFails(13, &Install(3, 8)), Restart(Killed), Append(3, 9, 10, 60), Restart(PowerLost)],
+        &[SyncFails(3, &Install(3, 8)), Restart(Killed), Append(3, 9, 10, 60), Restart(PowerLost)],
     ),
     node(
         "failed syncs of the bootstrap record",

@@ -87,6 +87,8 @@ fn a_node_that_lacks_committed_writes_is_not_elected() {
         nodes: 3;
         CutOff(3);
         Write(1, 5);
+        // Until its connections have timed out, they can still deliver the writes.
+        Idle(3);
         Kill(1);
         Reconnect;
         Until(2, Leads);

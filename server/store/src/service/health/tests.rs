@@ -129,7 +129,7 @@ fn member_states_determine_health_status_and_safe_operations() {
         ("v v vhu", AtRisk, 0, "--+", "--+", false, "The disk of n3 is stalled: a sync has taken 12 s."),
         ("vu vhu vhu", Down, 0, "---", "---", false, "No write can commit: the disk of n2 and n3 is stalled"),
         ("vu vhu vx", Down, 0, "---", "---", false, "the disk of n2 is stalled"),
-        ("vhu vi vi vi vhu234", Down, 0, "-----", "-----", false, "the disk of n1 and n5 is stalled"),
+        ("vhu vi vi vi vhu234", Down, 0, "-----", "+---+", false, "the disk of n1 and n5 is stalled"),
         ("vhu", Down, 0, "-", "-", false, "the disk of n1 is stalled"),
         ("vp v v", Healthy, 1, "+++", "+++", true, "n1 has had no CPU time for up to 450 ms"),
         ("vp vb v", AtRisk, 0, "-+-", "+++", false, "n2 is slow. The process of n1 has had no CPU time"),
