@@ -85,12 +85,11 @@ fn a_leader_that_was_paused_reads_what_its_successor_wrote() {
 fn a_node_that_lacks_committed_writes_is_not_elected() {
     scenario! {
         nodes: 3;
-        CutOff(3);
+        // A connection that is only cut would still deliver the writes afterwards.
+        Kill(3);
         Write(1, 5);
-        // Until its connections have timed out, they can still deliver the writes.
-        Idle(3);
         Kill(1);
-        Reconnect;
+        Start(3);
         Until(2, Leads);
         Until(3, CaughtUp);
     }
