@@ -1,8 +1,8 @@
 //! Leadership: leader contact, campaigning, failover, leases, cluster time and leadership transfer.
 //!
 //! openraft's timeouts are fixed when it starts, so the node does the timing of elections itself, and openraft the
-//! voting. All waits derive from [`NodeContext::election_timeout`], which grows with the measured round trip. Slow
-//! disks need no longer timeout: the clock of an election stops while votes are being synced.
+//! voting. All waits derive from [`NodeContext::election_timeout`], which grows with the measured round trip. It
+//! need not cover the syncs of a quorum, because the clock of an election stops while votes are being synced.
 //!
 //! | role | decides | in |
 //! |---|---|---|

@@ -19,13 +19,11 @@ use super::context::NodeContext;
 use super::leadership::LeaderState;
 use super::lifecycle::Lifecycle;
 use super::tracker::missing::call_reason;
-use super::tracker::{MissingPeer, PING_INTERVAL, PeerTracker};
+use super::tracker::{MissingPeer, PING_INTERVAL, PING_TIMEOUT, PeerTracker};
 use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::transport::{CallError, PeerTarget};
 use crate::tuning::node::LEADERSHIP;
 
-/// How long a live member may take to respond.
-pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// The shortest pause between two rounds of pings.
 const PING_PAUSE_MIN: Duration = Duration::from_millis(100);
 

@@ -26,6 +26,8 @@ use missing::{Absence, AbsenceEvent};
 
 /// How often peers are pinged, so that `/cluster/nodes` on every node shows which members are reachable.
 pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a live member may take to respond.
+pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The state of the members, and of the configured peers that are not members.
 pub(crate) struct PeerTracker {

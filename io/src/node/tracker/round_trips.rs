@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use super::{PeerState, PeerTracker};
-
-/// The timeout of a ping. A leader with longer pauses is replaced rather than waited for.
-const TOLERATED_PAUSE_MAX: Duration = Duration::from_secs(1);
+use super::{PING_TIMEOUT, PeerState, PeerTracker};
 
 impl PeerTracker {
     /// The longest round trip to a member that has responded to its last ping.
@@ -53,9 +50,9 @@ impl VoterLatency {
 }
 
 /// A ping may not measure a recurring pause: it follows the last response after a fixed time, so it can always arrive
-/// as the pause ends.
+/// as the pause ends. A leader whose pauses outlast a ping is replaced rather than waited for.
 fn with_pause(round_trip: Duration, pause: Duration) -> Duration {
-    if pause <= TOLERATED_PAUSE_MAX { round_trip.max(pause) } else { round_trip }
+    if pause <= PING_TIMEOUT { round_trip.max(pause) } else { round_trip }
 }
 
 /// The round trip to the closest `quorum` voters, or to all if there are fewer. An election waits only for the fastest
