@@ -370,34 +370,31 @@ fn blocked_write_has_unknown_outcome_and_names_the_full_disks() {
 /// Entries that a leader accepted before it knew that the followers are full precede any new leader's first entry.
 #[test]
 fn entries_of_earlier_terms_reach_full_followers_so_that_a_new_leader_can_serve() {
-    // If the restart is slow, the followers elect another leader, which may drop the entry.
-    assert!((0..3).any(|_| Runtime::run(a_restarted_leader_commits_its_last_entry())), "the old leader never won");
-}
+    Runtime::run(async {
+        let mut cluster = Cluster::start(3).await;
+        let leader = cluster.leader().await;
+        let others = [(leader + 1) % 3, (leader + 2) % 3];
+        for &n in &others {
+            cluster.disks[n].fill();
+        }
+        while !others.iter().all(|&n| cluster.nodes[n].disk_full()) {
+            let _ = cluster.write(leader).await;
+        }
+        let raft = cluster.nodes[leader].raft().clone();
+        let late = raft.client_write(command(1_000_000).into());
+        assert!(Runtime::timeout(Duration::from_millis(300), late).await.is_err(), "without a quorum with space");
 
-/// Returns whether the restarted node was the next leader.
-async fn a_restarted_leader_commits_its_last_entry() -> bool {
-    let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    let others = [(leader + 1) % 3, (leader + 2) % 3];
-    for &n in &others {
-        cluster.disks[n].fill();
-    }
-    while !others.iter().all(|&n| cluster.nodes[n].disk_full()) {
-        let _ = cluster.write(leader).await;
-    }
-    let raft = cluster.nodes[leader].raft().clone();
-    let late = raft.client_write(command(1_000_000).into());
-    assert!(Runtime::timeout(Duration::from_millis(300), late).await.is_err(), "without a quorum with space");
-    cluster.nodes[leader].stop().await.unwrap();
-    cluster.nodes[leader] = cluster.boot(leader).await;
-    let leads_again = cluster.leader().await == leader;
-    cluster.check(leader).await;
-    if leads_again {
+        // Two followers could elect a leader that drops the entry.
+        cluster.nodes[others[1]].stop().await.unwrap();
+        cluster.nodes[leader].stop().await.unwrap();
+        cluster.nodes[leader] = cluster.boot(leader).await;
+        assert_eq!(cluster.leader().await, leader, "it has the longest log");
+        cluster.check(leader).await;
         let view = cluster.nodes[leader].read(Consistency::Linearizable).await.unwrap();
-        assert!(view.get(1_000_000_u64.to_be_bytes()).unwrap().is_some(), "no node has a longer log");
-    }
-    cluster.stop().await;
-    leads_again
+        assert!(view.get(1_000_000_u64.to_be_bytes()).unwrap().is_some());
+        assert!(cluster.nodes[others[0]].disk_full());
+        cluster.stop().await;
+    });
 }
 
 #[test]
