@@ -7,7 +7,7 @@ use quorate::{Node, NodeConfig};
 use quorate_kv::api::{PutRequest, Request, RequestOp, TxnRequest};
 use quorate_kv::{KeyRange, Kv, Revision};
 
-use super::super::{EventFilter, WatchSpec};
+use super::super::{ChangeRun, EventBatch, EventFilter, WatchSpec};
 use super::*;
 use crate::service::StoreOptions;
 
@@ -91,6 +91,23 @@ async fn compactions_that_overtake_the_hub_do_not_end_the_watcher_of_a_quiet_key
     fixture.catch_up().await;
     let put = Revision { main: 63, sub: 0 };
     assert_eq!(fixture.runs(1), [(put, put)]);
+}
+
+/// Otherwise a compaction of that revision would cancel a watcher that has received all of it.
+#[tokio::test]
+async fn run_that_grows_while_it_is_read_continues_at_the_next_revision() {
+    let mut fixture = Fixture::new().await;
+    fixture.watch(1, "k", 3);
+    let change = |main| Revision { main, sub: 0 };
+    let last = 2 + WATCH.watcher_runs_max.get() as u64;
+    fixture.mailbox.deliver(1, (3..=last).map(change).map(ChangeRun::at), last, false);
+    let (_, read) = fixture.mailbox.peek(Some(1)).expect("it is open");
+
+    // The queue is full, so this extends its last run.
+    fixture.mailbox.deliver(1, [ChangeRun::at(change(last + 5))].into_iter(), last + 5, false);
+    let up_to = fixture.mailbox.consume(1, EventBatch::after(&read).next);
+    assert_eq!(fixture.runs(1), [(change(last + 1), change(last + 5))]);
+    assert_eq!(up_to, last);
 }
 
 #[tokio::test]
