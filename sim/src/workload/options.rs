@@ -62,6 +62,7 @@ pub(super) fn environment(setup: &Setup, nodes: impl Iterator<Item = u64>) -> En
     let revision_retention = revision_retention.map(u64::cast_signed);
     let has_clock_steps = setup.plan.has_clock_steps();
     let mut environment = Environment { initial, revision_retention, has_clock_steps, ..Environment::default() };
+    environment.election_timeout = Duration::from_millis(10 * setup.plan.setup.heartbeat_ms);
     environment.thresholds = thresholds(&setup.plan);
     environment.evicts_failures = setup.plan.knobs.contains_key("login.throttle_entries_max");
     environment.evicts_tokens = setup.plan.knobs.contains_key("login.sessions_max");

@@ -101,7 +101,10 @@ fn cluster_time(run: &Run<'_>, call: &Call) -> (Duration, Duration) {
     let earlier = earlier.take_while(|it| it.term == last.term && it.applied_ns + waited_ns_max >= last.applied_ns);
     let reached =
         earlier.map(|it| it.context.time + Duration::from_nanos(call.completed_ns.saturating_sub(it.applied_ns)));
-    (steps[*window.start()].context.time, reached.fold(next.max(last.context.time + passed), Ord::max) + TIME_MARGIN)
+    let latest = reached.fold(next.max(last.context.time + passed), Ord::max);
+    // A step of the leader's clock counts for up to an election timeout, and no entry need have recorded it yet.
+    let stepped = if run.environment.has_clock_steps { run.environment.election_timeout } else { Duration::ZERO };
+    (steps[*window.start()].context.time, latest + stepped + TIME_MARGIN)
 }
 
 /// The login that returned a token.
