@@ -215,6 +215,8 @@ fn a_sole_voter_on_a_full_disk_waits_for_no_other_leader_after_a_restart() {
         Start(1);
         Until(1, DiskFull);
         Idle(1);
+        // A read alone would wait for a late election.
+        Counted("leaders", 2);
         ReadSucceeds(1);
     }
 }
