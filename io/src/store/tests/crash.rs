@@ -1,5 +1,8 @@
 //! A crash between any two disk operations leaves a store that opens at the old or the new state.
 
+use std::pin::pin;
+
+use futures_util::FutureExt;
 use openraft::storage::RaftStateMachine;
 use quorate_core::LogId;
 use tempfile::TempDir;
@@ -141,5 +144,31 @@ fn failed_commit_is_not_retried() {
         fx.build().await.unwrap_err();
         assert!(matches!(fx.store.fault(), Some(StoreError::Io { .. })), "{:?}", fx.store.fault());
         assert_eq!(fx.store.durable(), None);
+    });
+}
+
+#[test]
+fn rewrite_queued_behind_a_failed_commit_does_not_hide_the_cause() {
+    block_on(async {
+        let dir = TempDir::new().unwrap();
+        let disk = CrashDisk::healthy();
+        let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
+        fx.apply(1, &changes(1, 40)).await;
+        let store = fx.store.clone();
+        let (store_dir, _) = store.staging_dir().unwrap();
+        let (resume, resumed) = std::sync::mpsc::channel();
+        store_dir.jobs.post(move |_| resumed.recv().unwrap());
+
+        let mut commit = pin!(fx.build());
+        let mut rewrite = pin!(store.rewrite());
+        assert!(commit.as_mut().now_or_never().is_none());
+        assert!(rewrite.as_mut().now_or_never().is_none());
+        disk.crash_after(3);
+        resume.send(()).unwrap();
+
+        // The rewrite's task sees its result first.
+        assert!(matches!(rewrite.await, Err(StoreError::Stopped)));
+        assert!(matches!(store.fault(), Some(StoreError::Io { .. })), "{:?}", store.fault());
+        commit.await.unwrap_err();
     });
 }
