@@ -26,7 +26,7 @@ pub(super) struct EventBatch {
 
 impl EventBatch {
     /// An empty batch, as if all of `runs` were read. That completes their last revision, because runs are delivered
-    /// in whole revisions. A run that was extended meanwhile must not continue within it: it may be compacted by then.
+    /// in whole revisions. A run that was extended meanwhile must continue after that revision, which may be compacted.
     pub(super) fn after(runs: &[ChangeRun]) -> Self {
         let next = runs.last().map_or(Revision::default(), |run| Revision { main: run.last.main + 1, sub: 0 });
         Self { events: Vec::new(), next, is_truncated: false, waits_for: None }

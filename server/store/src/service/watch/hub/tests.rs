@@ -93,7 +93,7 @@ async fn compactions_that_overtake_the_hub_do_not_end_the_watcher_of_a_quiet_key
     assert_eq!(fixture.runs(1), [(put, put)]);
 }
 
-/// Otherwise a compaction of that revision would cancel a watcher that has received all of it.
+/// Otherwise a compaction to the next revision would cancel a watcher that has missed nothing.
 #[tokio::test]
 async fn run_that_grows_while_it_is_read_continues_at_the_next_revision() {
     let mut fixture = Fixture::new().await;
