@@ -1,6 +1,5 @@
 //! Guarantees beyond safety: availability in [maintenance](Maintenance) runs, and a cluster time that never runs fast.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_check::cluster_time::{self, Write};
@@ -8,7 +7,7 @@ use quorate_check::history::{Operation, Violation};
 use quorate_core::config::CLOCK_DRIFT_PER_MILLE;
 
 use crate::client::OpHistory;
-use crate::plan::{FaultSpec, Maintenance, RunPlan};
+use crate::plan::{Maintenance, RunPlan};
 use crate::property::{ALL_WRITES_COMPLETE, SERVES_WITH_A_QUORUM};
 use crate::subject::{Applied, OpStatus, Subject};
 
@@ -52,16 +51,5 @@ pub(crate) fn check_time<S: Subject>(
     let mut writes: Vec<(u64, Write)> = written.iter().filter_map(write).collect();
     writes.sort_unstable_by_key(|(index, _)| *index);
     let writes: Vec<Write> = writes.into_iter().map(|(_, write)| write).collect();
-    // A forward step counts for at most the time that a leader stays confirmed: ten heartbeats and three round trips.
-    // A ping that is in flight during the step measures up to its timeout of a second.
-    let lasts_ms = 10 * plan.setup.heartbeat_ms + 3 * 1_000;
-    // Of clocks that step together, only the leader's counts.
-    let mut ahead: BTreeMap<u64, u64> = BTreeMap::new();
-    for fault in &plan.faults {
-        if let FaultSpec::ClockStep(_, ms) = fault.kind {
-            let most = ahead.entry(fault.at_ms).or_default();
-            *most = ms.min(lasts_ms).max(*most);
-        }
-    }
-    cluster_time::check(&writes, CLOCK_DRIFT_PER_MILLE, Duration::from_millis(1 + ahead.values().sum::<u64>()))
+    cluster_time::check(&writes, CLOCK_DRIFT_PER_MILLE, Duration::from_millis(1) + plan.clock_step_gain_max())
 }

@@ -19,8 +19,8 @@ pub struct Environment {
     pub revision_retention: Option<i64>,
     /// Whether the clock of a node may jump ahead, which shortens its timers.
     pub has_clock_steps: bool,
-    /// The longest configured election timeout.
-    pub election_timeout: Duration,
+    /// How far those jumps can advance the cluster time.
+    pub clock_step_gain_max: Duration,
     /// Whether a run can fill a node's table of failed logins, or its cache of tokens, so that it evicts entries.
     pub evicts_failures: bool,
     pub evicts_tokens: bool,

@@ -32,6 +32,7 @@ mod text;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -483,6 +484,22 @@ impl RunPlan {
     /// Whether any clock jumps.
     pub fn has_clock_steps(&self) -> bool {
         self.faults.iter().any(|fault| matches!(fault.kind, FaultSpec::ClockStep(..)))
+    }
+
+    /// How far all clock steps together can advance the cluster time.
+    pub fn clock_step_gain_max(&self) -> Duration {
+        // A step counts for at most the time that a leader stays confirmed: ten heartbeats and three round trips. A
+        // ping that is in flight during the step measures up to its timeout of a second.
+        let lasts_ms = 10 * self.setup.heartbeat_ms + 3 * 1_000;
+        // Of clocks that step together, only the leader's counts.
+        let mut ahead: BTreeMap<u64, u64> = BTreeMap::new();
+        for fault in &self.faults {
+            if let FaultSpec::ClockStep(_, ms) = fault.kind {
+                let most = ahead.entry(fault.at_ms).or_default();
+                *most = ms.min(lasts_ms).max(*most);
+            }
+        }
+        Duration::from_millis(ahead.values().sum())
     }
 
     /// Whether any fault is a [`DiskFault`].

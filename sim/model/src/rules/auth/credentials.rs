@@ -102,8 +102,8 @@ fn cluster_time(run: &Run<'_>, call: &Call) -> (Duration, Duration) {
     let reached =
         earlier.map(|it| it.context.time + Duration::from_nanos(call.completed_ns.saturating_sub(it.applied_ns)));
     let latest = reached.fold(next.max(last.context.time + passed), Ord::max);
-    // A step of the leader's clock counts for up to an election timeout, and no entry need have recorded it yet.
-    let stepped = if run.environment.has_clock_steps { run.environment.election_timeout } else { Duration::ZERO };
+    // No entry need have recorded a step of the leader's clock yet.
+    let stepped = run.environment.clock_step_gain_max;
     (steps[*window.start()].context.time, latest + stepped + TIME_MARGIN)
 }
 

@@ -104,15 +104,15 @@ fn a_token_is_accepted_until_it_is_revoked_or_expires() {
 }
 
 #[test]
-fn a_clock_step_ages_a_token_by_at_most_an_election_timeout() {
-    for (has_clock_steps, wait_s, may_expire) in [(false, 298, false), (true, 298, true), (true, 297, false)] {
+fn a_clock_step_ages_a_token_before_an_entry_records_it() {
+    for (gain_s, wait_s, may_expire) in [(0, 298, false), (2, 298, true), (2, 297, false)] {
         let mut run = with_ann();
-        run.environment.has_clock_steps = has_clock_steps;
-        run.environment.election_timeout = Duration::from_secs(2);
+        run.environment.has_clock_steps = gain_s > 0;
+        run.environment.clock_step_gain_max = Duration::from_secs(gain_s);
         run.wait(Duration::from_secs(wait_s));
         run.append(crate::log::ModelCommand::Nothing);
         run.call_with(get("a"), UNAUTHENTICATED).credential = Credential::Token("t".into());
-        assert_eq!(run.violated(), (!may_expire).then_some(LIVES), "{has_clock_steps} {wait_s}");
+        assert_eq!(run.violated(), (!may_expire).then_some(LIVES), "{gain_s} {wait_s}");
     }
 }
 
