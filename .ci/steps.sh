@@ -288,6 +288,10 @@ step_neighbours() {
     with_release tests/bench/neighbours/run
 }
 
+step_bursts() {
+    with_release tests/bench/bursts/run
+}
+
 step_degradation() {
     need strace strace ip iproute2
     with_release tests/bench/degradation/run
