@@ -100,20 +100,21 @@ pub use self::mvcc::events::{
 };
 pub use self::mvcc::last_change::{LastChange, last_change, lease_deleted_at};
 pub use self::mvcc::listing::{ListPage, Listing};
-pub use self::mvcc::range::{Reserve, range, range_page, range_within};
+pub use self::mvcc::range::{Reserve, range, range_bytes, range_page, range_within};
 pub use self::mvcc::range_stream::{MeasuredRange, RangeStream};
 pub use self::mvcc::range_tombstone::{PendingDelete, pending_deletes};
 pub use self::mvcc::record::Revision;
 pub use self::mvcc::retention::{Retention, compacted_for_size};
 pub use self::mvcc::state::{SKIPPED_BY_NEW_CLUSTER, cluster, keeps_history, last_compaction};
-pub use self::mvcc::versions::{StoredValue, Versions, stored, value_len, versions};
+pub use self::mvcc::versions::{StoredValue, Versions, stored, stored_within, value_len, versions, versions_within};
 pub use self::quota::Settings;
 pub use self::rows::{is_row_of_key, revision};
 pub use self::stats::contents::Contents;
 pub use self::stats::prefix_usage::{PrefixUsage, UsageByPrefix, prefix_usage};
 pub use self::stats::{Usage, check_readable, hash, uncounted_bytes, usage};
 pub use self::txn::budget::txn_work;
-pub use self::txn::{read_short_txn, read_short_txn_within, read_txn, read_txn_within};
+pub use self::txn::estimate::txn_bytes;
+pub use self::txn::{WRITE_RESPONSE_BYTES_MAX, read_short_txn, read_short_txn_within, read_txn, read_txn_within};
 pub use self::version::{
     V0_DOCUMENTS, V1_HISTORY, V2_QUOTAS, V3_AUTH, V4_WORK_BUDGET, V5_ONE_PUT_ENCODING, V6_ETCD_MIGRATION,
 };

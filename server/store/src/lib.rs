@@ -88,6 +88,8 @@ pub mod inside {
     pub use crate::api::etcd::messages as etcd_messages;
     pub use crate::handle::{Instance, attach};
     #[cfg(feature = "api")]
+    pub use crate::http::{ByteStream, StreamServer};
+    #[cfg(feature = "api")]
     pub use crate::lifecycle::listeners::{Endpoint, ListenerConfig, ListenerKind, ListenerTls};
     pub use crate::lifecycle::{BindError, Bound, Settings};
     pub use crate::migration::Migration;

@@ -50,18 +50,13 @@ quorate_core::tuning! {
 
     /// Where messages are decoded and encoded, and how they are cut.
     pub(crate) const CODEC: CodecTuning = "codec" {
-        /// A decoded request up to this size needs no reservation: the charge for its stream covers it.
-        unreserved_bytes: usize = 8 << 10, drawn 0..=1_024;
-        /// A larger request is decoded on a thread, and a response with a larger reservation is encoded on one.
+        /// A message, a decoded request or a result that takes up to this much memory needs no reservation: that of its
+        /// stream covers it.
+        unreserved_bytes: usize = 10 << 10, drawn 0..=1_024;
+        /// A larger request is decoded on a thread, and a larger response is encoded on one.
         inline_bytes: usize = 1 << 20, drawn 1..=16 << 10;
-        /// A short scan's result has no reservation. Up to this size it is encoded inline: waiting for a thread, its
-        /// memory would be uncounted.
-        unreserved_inline_bytes: usize = 8 << 20, drawn 1..=1_024;
-        /// Ready gRPC responses are batched up to about this size.
+        /// Ready gRPC responses below this size are batched up to about this size.
         grpc_batch_bytes: usize = 32 << 10, drawn 1..=256;
-        /// A gRPC response of this size is never batched. It is larger than what a watch reads at once: a smaller
-        /// message that waited behind others would escape memory accounting.
-        grpc_unbatched_bytes: usize = 4 << 20, drawn 1..=1_024;
         /// The size of a piece of an etcd snapshot: well below the default message limit of gRPC clients.
         snapshot_piece_bytes_max: usize = 256 << 10, drawn 1_000..=8_000;
     }
@@ -69,14 +64,10 @@ quorate_core::tuning! {
     /// The thresholds at which a node delays or rejects a valid request. With lower values it may do so without a
     /// fault.
     pub(crate) const REJECTION: RejectionTuning = "rejection" {
-        /// A write that returns more than this is heavy.
-        light_response_bytes: usize = 256 << 10, drawn 1..=4_096;
         /// How long a heavy write waits for those before it.
-        heavy_timeout: Duration = secs(5), drawn ms(20)..=secs(1);
-        /// How long a request waits for the memory to decode it.
-        decoding_timeout: Duration = secs(5), drawn ms(1)..=ms(200);
-        /// How long a large read waits for memory.
-        read_memory_timeout: Duration = secs(30), drawn ms(1)..=ms(20);
+        heavy_timeout: Duration = secs(60), drawn ms(20)..=secs(1);
+        /// How long a request waits for memory.
+        memory_timeout: Duration = secs(60), drawn ms(1)..=ms(200);
         /// A scan also skips the storage engine's tombstones since its last commit. They differ between replicas, so
         /// only the node can count them: it allows a transaction this percentage of the budget's rows.
         tombstones_percent: u64 = 1_000, drawn 3..=20;

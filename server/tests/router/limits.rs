@@ -16,7 +16,7 @@ impl Server {
         Self { app: quorate_server::app(self.node.clone(), Limits::default()), ..self }
     }
 
-    /// A response may have 768 KiB, decoding may take 256 KiB, and a watch reads 32 rows at once.
+    /// A response may have 768 KiB, decoding may take 1,920 KiB, and a watch reads 32 rows at once.
     pub(super) fn with_small_budgets(self) -> Self {
         let mut budgets = Budgets::default();
         budgets.memory_bytes = 8 << 20;
@@ -119,7 +119,7 @@ async fn memory_limit_rejects_large_responses_and_complex_requests() {
     let read = |limit| json!({ "then": [{ "get": { "prefix": "k", "limit": limit } }] }).to_string();
     server.post("/txn", read(7)).await.ok();
     assert_too_large(server.post("/txn", read(8)).await, "the response exceeds");
-    assert_too_large(server.post("/txn", puts(0..1_000)).await, "request not applied");
+    assert_too_large(server.post("/txn", puts(0..8_000)).await, "request not applied");
     server.post("/txn", puts(0..128)).await.ok();
 }
 

@@ -27,8 +27,9 @@ const ROW_BYTES_MAX: u64 = 256;
 const CONSENSUS_POLL_ROWS: u64 = 512 + 32;
 /// A request may make a few reads of one step each, and looks up revisions and permissions.
 const HOST_POLL_ROWS: u64 = 4 * STEP.rows + 64;
-/// Reads get 30/80 of the 5/8 of the memory that the node leaves. A result gets 2/5 of that, its encoding the rest.
-const REQUEST_BYTES: u64 = MEMORY_BYTES / 8 * 5 / 80 * 30 / 5 * 2;
+/// A reservation gets 6/16 of the 5/8 of the memory that the node leaves. A result gets 2/5 of that, its encoding the
+/// rest.
+const REQUEST_BYTES: u64 = MEMORY_BYTES / 8 * 5 / 16 * 6 / 5 * 2;
 
 /// Every command: counters, permissions, the marks of the history, and a short step of compaction.
 const COMMAND_ROWS: u64 = 128;

@@ -147,6 +147,14 @@ impl Node {
         Ok(NodesResponse::parse(&response.json()))
     }
 
+    /// How many requests wait for memory of this kind, according to `/metrics`.
+    pub fn waiting_for_memory(&self, kind: &str) -> u64 {
+        let metrics = http::get(self.api_port, "/metrics").expect("a response");
+        let series = format!("quorate_memory_waiting_requests{{kind=\"{kind}\"}} ");
+        let value = metrics.text().lines().find_map(|line| line.strip_prefix(&series)?.parse().ok());
+        value.expect("the series exists")
+    }
+
     /// Waits until `/readyz` is ok.
     pub fn wait_ready(&mut self) {
         let what = format!("{} is ready", self.name);
@@ -184,6 +192,15 @@ impl Cluster {
         for index in 0..size {
             cluster.start(index);
         }
+        cluster.wait_leader();
+        cluster
+    }
+
+    /// Starts a single node with this memory limit.
+    pub fn with_memory_limit(test: &str, mib: u64) -> Self {
+        let mut cluster = Self::new(test, 1);
+        cluster.flags = vec!["--memory-limit-mib".to_owned(), mib.to_string()];
+        cluster.start(0);
         cluster.wait_leader();
         cluster
     }

@@ -1,5 +1,5 @@
 //! Clients that never stop sending, never read, or stay connected forever, and cross-origin requests from web pages.
-//! The node continues to serve, and spends at most some tens of megabytes on them.
+//! The node continues to serve, within its memory limit.
 
 use std::io::{BufReader, ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -12,6 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of a probe in our Kubernetes manifests.
 const PROBE: Duration = Duration::from_secs(3);
 const MIB: usize = 1 << 20;
+const LIMIT_MIB: u64 = 256;
 
 fn connect(port: u16) -> TcpStream {
     http::connect(http::localhost(port), TIMEOUT).expect("it listens")
@@ -28,9 +29,9 @@ fn assert_live(port: u16, timeout: Duration) {
 }
 
 /// Many clients send `bytes` to a node that holds large values, and then stall. Returns the node's extra memory in MiB.
-/// Meanwhile it must respond to probes within `probe`.
+/// Meanwhile it must respond to probes within `probe`, and stay within its memory limit.
 fn memory_cost_mib(test: &str, clients: usize, probe: Duration, bytes: &[u8]) -> u64 {
-    let mut cluster = Cluster::started(test, 1);
+    let mut cluster = Cluster::with_memory_limit(test, LIMIT_MIB);
     let port = cluster.nodes[0].api_port;
     let mut good = Client::new(port, TIMEOUT);
     for key in 0..5 {
@@ -40,7 +41,8 @@ fn memory_cost_mib(test: &str, clients: usize, probe: Duration, bytes: &[u8]) ->
     let mut sockets = Vec::new();
     for number in 0..clients {
         let mut client = connect(port);
-        // The node may have rejected the request and closed the connection.
+        client.set_write_timeout(Some(Duration::from_millis(10))).expect("it is a socket");
+        // The node may not read the request while it waits for memory.
         let _ = client.write_all(bytes);
         sockets.push(client);
         if number % 10 == 0 {
@@ -59,6 +61,7 @@ fn memory_cost_mib(test: &str, clients: usize, probe: Duration, bytes: &[u8]) ->
             _ => break,
         }
     }
+    assert!(peak < LIMIT_MIB, "{peak} MiB");
     let cost = peak - before;
     println!("{clients} clients cost {cost} MiB");
     cost
@@ -67,19 +70,19 @@ fn memory_cost_mib(test: &str, clients: usize, probe: Duration, bytes: &[u8]) ->
 #[test]
 fn tiny_chunks_do_not_amplify_memory_use() {
     let head = b"PUT /kv/x HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n".as_slice();
-    let cost = memory_cost_mib("hostile-chunks", 20, PROBE, &[head, &b"1\r\n1\r\n".repeat(400_000)].concat());
+    let cost = memory_cost_mib("hostile-chunks", 5, PROBE, &[head, &b"1\r\n1\r\n".repeat(400_000)].concat());
     assert!(cost < 50, "{cost} MiB");
 }
 
 #[test]
-fn stalled_uploads_share_a_memory_budget() {
+fn stalled_uploads_stay_within_the_memory_limit() {
     let head = format!("PUT /kv/x HTTP/1.1\r\nHost: localhost\r\nContent-Length: {MIB}\r\n\r\n").into_bytes();
     let cost = memory_cost_mib("hostile-uploads", 250, PROBE, &[head, vec![b'1'; MIB - 1]].concat());
     assert!(cost < 130, "{cost} MiB");
 }
 
 #[test]
-fn unread_listings_share_a_memory_budget() {
+fn unread_listings_stay_within_the_memory_limit() {
     // The probes share the CPU with the listings. The timeout still expires before those are disconnected, after 30 s.
     let cost =
         memory_cost_mib("hostile-listings", 200, TIMEOUT, b"GET /kv?prefix=big/ HTTP/1.1\r\nHost: localhost\r\n\r\n");

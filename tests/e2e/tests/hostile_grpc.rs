@@ -1,26 +1,26 @@
-//! gRPC clients that request too much, finish nothing, or read nothing. They get errors, the node's memory stays
-//! bounded, and other clients are served. Demanding but well-behaved clients are served in full.
+//! gRPC clients that request too much, finish nothing, or read nothing. They wait or get errors, the node stays within
+//! its memory limit, and other clients are served. Demanding but well-behaved clients are served in full.
 
-use e2e::Cluster;
 use e2e::http2::{Client, LARGE_WINDOW, field, message};
+use e2e::{Cluster, DEADLINE, eventually};
 
 /// A node with four large values, and a well-behaved client.
 struct Fixture {
     cluster: Cluster,
     good: Client,
-    before_mib: u64,
 }
 
 const VALUE_BYTES: usize = 256 << 10;
+const LIMIT_MIB: u64 = 256;
 
 impl Fixture {
     fn new(test: &str) -> Self {
-        let mut cluster = Cluster::started(test, 1);
+        let cluster = Cluster::with_memory_limit(test, LIMIT_MIB);
         let mut good = Client::connect(cluster.nodes[0].api_port, LARGE_WINDOW);
         for key in [b"b1", b"b2", b"b3", b"b4"] {
             assert!(good.call("KV/Put", &put(key, VALUE_BYTES)) > 0);
         }
-        Self { before_mib: cluster.nodes[0].process().peak_mib(), cluster, good }
+        Self { cluster, good }
     }
 
     fn connect(&self, window: u32) -> Client {
@@ -28,12 +28,20 @@ impl Fixture {
     }
 
     #[track_caller]
-    fn assert_serves_within(&mut self, mib: u64) {
+    fn assert_serves_within_the_limit(&mut self) {
         assert!(self.good.call("KV/Put", &put(b"good", VALUE_BYTES)) > 0, "a write is rejected");
         assert!(self.good.call("KV/Range", &large_values()) > 4 * VALUE_BYTES, "a listing is rejected");
-        let cost = self.cluster.nodes[0].process().peak_mib() - self.before_mib;
-        println!("it costs {cost} MiB");
-        assert!(cost < mib, "{cost} MiB");
+        let peak = self.cluster.nodes[0].process().peak_mib();
+        println!("the peak is {peak} MiB");
+        assert!(peak < LIMIT_MIB, "{peak} MiB");
+    }
+
+    /// Waits until this many requests wait for memory of this kind.
+    fn wait_for_queue(&self, kind: &str, requests: u64) {
+        eventually("the requests wait", DEADLINE, || match self.cluster.nodes[0].waiting_for_memory(kind) {
+            waiting if waiting >= requests => Ok(()),
+            waiting => Err(format!("{waiting} of {requests}")),
+        });
     }
 }
 
@@ -50,22 +58,22 @@ fn watch() -> Vec<u8> {
 }
 
 #[test]
-fn ten_thousand_watches_on_a_connection_are_served_and_twice_as_many_are_not() {
+fn five_thousand_watches_on_a_connection_are_served_and_twice_as_many_are_not() {
     let mut fixture = Fixture::new("grpc-streams");
     let mut client = fixture.connect(LARGE_WINDOW);
-    for _ in 0..10_000 {
+    for _ in 0..5_000 {
         client.start_call("Watch/Watch", &watch());
     }
-    client.wait_for(10_000, |response| response.bytes > 0);
+    client.wait_for(5_000, |response| response.bytes > 0);
     fixture.good.call("KV/Put", &put(b"watched", 100));
-    client.wait_for(10_000, |response| response.bytes > 100 && !response.has_ended);
-    fixture.assert_serves_within(300);
-    for _ in 0..10_000 {
+    client.wait_for(5_000, |response| response.bytes > 100 && !response.has_ended);
+    fixture.assert_serves_within_the_limit();
+    for _ in 0..5_000 {
         client.start_call("Watch/Watch", &watch());
     }
-    client.wait_for(20_000, |response| response.has_headers);
-    assert!((3_000..5_000).contains(&client.count(|response| response.has_ended)));
-    fixture.assert_serves_within(450);
+    client.wait_for(10_000, |response| response.has_headers);
+    assert!((2_500..4_000).contains(&client.count(|response| response.has_ended)));
+    fixture.assert_serves_within_the_limit();
 }
 
 #[test]
@@ -79,7 +87,7 @@ fn streams_that_are_half_closed_too_early_get_errors() {
         client.finish(id);
     }
     client.wait_for(10_000, |response| response.has_ended && response.bytes == 0);
-    fixture.assert_serves_within(100);
+    fixture.assert_serves_within_the_limit();
 }
 
 #[test]
@@ -92,7 +100,7 @@ fn half_closed_streams_count_until_their_responses_are_read() {
     }
     client.wait_for(19_000, |response| response.has_headers);
     assert!(client.count(|response| response.has_ended) > 2_000);
-    fixture.assert_serves_within(450);
+    fixture.assert_serves_within_the_limit();
 }
 
 #[test]
@@ -109,7 +117,7 @@ fn reset_flood_leaks_nothing_and_spares_other_streams() {
     }
     assert!(client.call("KV/Put", &put(b"watched", 100)) > 0);
     client.wait("the event comes", |state| state.streams.get(&live).is_some_and(|response| response.bytes > 100));
-    fixture.assert_serves_within(100);
+    fixture.assert_serves_within_the_limit();
 }
 
 #[test]
@@ -121,16 +129,16 @@ fn metadata_is_limited_per_stream_and_in_total() {
     let mut client = fixture.connect(LARGE_WINDOW);
     client.open("KV/Range", 65 << 10);
     client.wait_for(1, |response| response.has_ended);
-    fixture.assert_serves_within(40);
+    fixture.assert_serves_within_the_limit();
     for _ in 0..4_000 {
         client.open("Watch/Watch", 60 << 10);
     }
     client.wait_for(500, |response| response.has_ended);
-    fixture.assert_serves_within(450);
+    fixture.assert_serves_within_the_limit();
 }
 
 #[test]
-fn incomplete_large_messages_share_a_memory_budget() {
+fn incomplete_large_messages_stay_within_the_memory_limit() {
     let mut fixture = Fixture::new("grpc-unfinished");
     let mut client = fixture.connect(LARGE_WINDOW);
     let whole = message(&put(b"never", 1 << 20));
@@ -138,27 +146,27 @@ fn incomplete_large_messages_share_a_memory_budget() {
     for id in &ids {
         client.send(*id, &whole[..100]);
     }
-    client.wait_for(900, |response| response.has_ended);
+    fixture.wait_for_queue("requests", 900);
     for id in &ids {
         client.send(*id, &whole[100..500_000]);
     }
-    fixture.assert_serves_within(150);
+    fixture.assert_serves_within_the_limit();
 }
 
 #[test]
-fn unread_ranges_share_a_memory_budget() {
+fn unread_ranges_stay_within_the_memory_limit() {
     let mut fixture = Fixture::new("grpc-unread");
     let mut client = fixture.connect(0);
     for _ in 0..1_000 {
         let id = client.start_call("KV/Range", &large_values());
         client.finish(id);
     }
-    client.wait_for(800, |response| response.has_ended);
-    fixture.assert_serves_within(350);
+    fixture.wait_for_queue("responses", 800);
+    fixture.assert_serves_within_the_limit();
 }
 
 #[test]
-fn unread_historical_watches_share_a_memory_budget() {
+fn unread_historical_watches_stay_within_the_memory_limit() {
     let mut fixture = Fixture::new("grpc-unread-watches");
     let mut client = fixture.connect(100);
     let from_the_first_revision = [3 << 3, 1];
@@ -166,7 +174,7 @@ fn unread_historical_watches_share_a_memory_budget() {
         client.start_call("Watch/Watch", &field(1, &[&large_values()[..], &from_the_first_revision].concat()));
     }
     client.wait_for(1, |response| response.has_ended);
-    fixture.assert_serves_within(350);
+    fixture.assert_serves_within_the_limit();
 }
 
 #[test]
@@ -179,7 +187,7 @@ fn a_large_event_reaches_a_thousand_streams_and_does_not_stay_in_memory() {
     client.wait_for(1_000, |response| response.bytes > 0);
     fixture.good.call("KV/Put", &put(b"watched", 500_000));
     client.wait_for(1_000, |response| response.bytes > 500_000 && !response.has_ended);
-    fixture.assert_serves_within(350);
+    fixture.assert_serves_within_the_limit();
 }
 
 #[test]
@@ -193,5 +201,5 @@ fn every_keep_alive_of_a_burst_gets_a_response() {
         client.send(id, &message(&lease));
     }
     client.wait_for(1, |response| each > 0 && response.bytes == 30_000 * each);
-    fixture.assert_serves_within(100);
+    fixture.assert_serves_within_the_limit();
 }

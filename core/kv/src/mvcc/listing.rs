@@ -5,10 +5,10 @@ use quorate_core::{StateRef, Value};
 
 use super::cursor::KeyCursor;
 use super::history::record_as_of;
-use super::range::check_read_revision;
-use crate::KvResult;
+use super::range::{KV_BYTES, Reserve, check_read_revision};
 use crate::api::KeyValue;
 use crate::rows::{RECORD, after_prefix, row};
+use crate::{KvError, KvResult};
 
 /// A request for a page of keys.
 #[derive(Clone, Debug, Default)]
@@ -49,6 +49,14 @@ impl Listing {
     /// # Errors
     /// The revision is compacted or in the future.
     pub fn page(&self, state: &(impl StateRef + ?Sized)) -> KvResult<ListPage> {
+        self.page_within(state, &mut |_| true)
+    }
+
+    /// As [`page`](Self::page). `reserve` is called with the memory of the page, before its values are read.
+    ///
+    /// # Errors
+    /// As [`page`](Self::page), and [`KvError::TooLarge`].
+    pub fn page_within(&self, state: &(impl StateRef + ?Sized), reserve: Reserve<'_>) -> KvResult<ListPage> {
         let at_revision = check_read_revision(state, self.revision)?;
         let mut keys = self.cursor(at_revision);
         let mut page = ListPage::default();
@@ -70,6 +78,9 @@ impl Listing {
                 bytes += key.len() + record.value.len() + NUMBERS_BYTES;
                 records.push((last.insert(key).clone(), record));
             }
+        }
+        if !reserve(bytes + KV_BYTES * (records.len() + page.groups.len())) {
+            return Err(KvError::TooLarge);
         }
         Value::prefetch(records.iter().map(|(_, record)| &record.value));
         page.kvs = records.into_iter().map(|(key, record)| record.into_kv(key)).collect();

@@ -17,7 +17,7 @@ use crate::tuning::READS;
 use crate::{KeyRange, KvError, KvResult};
 
 /// The memory of a response item besides its key and value.
-const KV_BYTES: usize = 160;
+pub(crate) const KV_BYTES: usize = 160;
 
 /// Called before a read takes more memory, with the total bytes that it would hold. Returning `false` aborts the read.
 pub type Reserve<'a> = &'a mut dyn FnMut(usize) -> bool;
@@ -90,6 +90,32 @@ pub(crate) fn find(
     }
     let is_full = found.stop == Some(StopReason::Full);
     Ok((found.response(current)?, is_full))
+}
+
+/// Estimates the memory that a range request takes, up to `bytes_max`. It reads no value. A request that sorts or
+/// filters may return other keys than those that are measured.
+pub fn range_bytes(state: &(impl StateRef + ?Sized), request: &RangeRequest, bytes_max: usize) -> usize {
+    let Ok((_, at)) = revisions_of(state, request) else { return 0 };
+    if request.count_only {
+        return 0;
+    }
+    let range = request.key_range();
+    let memory =
+        |key: &Bytes, record: &Record| KV_BYTES + key.len() + if request.keys_only { 0 } else { record.value.len() };
+    if let Some(key) = range.one() {
+        let record = at.map_or_else(|| history::current(state, key), |at| record_at(state, key, at));
+        return record.map_or(0, |record| memory(key, &record)).min(bytes_max);
+    }
+    // A sorted read holds up to twice its limit.
+    let limit = limit_of(request).saturating_mul(if request.sort().is_some() { 2 } else { 1 });
+    let mut keys = 0;
+    let mut bytes = 0;
+    each_at(state, &range, at, limit, &mut |key, record| {
+        keys += 1;
+        bytes += memory(&key, &record);
+        keys < limit && bytes < bytes_max
+    });
+    bytes.min(bytes_max)
 }
 
 /// Validates a request. Returns the store's revision, and the request's if it is earlier.

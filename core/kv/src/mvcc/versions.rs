@@ -6,12 +6,12 @@ use bytes::Bytes;
 use quorate_core::{StateRef, probe};
 
 use super::history::{self, Previous};
-use super::range::check_read_revision;
+use super::range::{Reserve, check_read_revision};
 use super::record::{Revision, SkipLinks, Tombstone};
 use super::state::compacted;
 use super::visible::Visible;
 use crate::api::KeyValue;
-use crate::{Document, KvResult, rows};
+use crate::{Document, KvError, KvResult, rows};
 
 /// A key with its value, verbatim.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,10 +36,26 @@ impl StoredValue {
 /// # Errors
 /// The revision is compacted or in the future.
 pub fn stored(state: &(impl StateRef + ?Sized), key: &Bytes, revision: Option<u64>) -> KvResult<Option<StoredValue>> {
+    stored_within(state, key, revision, &mut |_| true)
+}
+
+/// As [`stored`], within the memory that `reserve` allows.
+///
+/// # Errors
+/// As [`stored`], and [`KvError::TooLarge`].
+pub fn stored_within(
+    state: &(impl StateRef + ?Sized),
+    key: &Bytes,
+    revision: Option<u64>,
+    reserve: Reserve<'_>,
+) -> KvResult<Option<StoredValue>> {
     let record = match check_read_revision(state, revision)? {
         None => history::current(state, key),
         Some(revision) => history::record_at(state, key, revision),
     };
+    if record.as_ref().is_some_and(|record| !reserve(record.value.len())) {
+        return Err(KvError::TooLarge);
+    }
     Ok(record.map(|record| StoredValue { is_document: record.is_json, kv: record.into_kv(key.clone()) }))
 }
 
@@ -66,7 +82,22 @@ pub fn versions(
     state: &(impl StateRef + ?Sized),
     key: &Bytes,
     up_to: Option<u64>,
+    limits: (usize, usize),
+) -> KvResult<Versions> {
+    versions_within(state, key, up_to, limits, &mut |_| true)
+}
+
+/// As [`versions`], within the memory that `reserve` allows. If it denies memory, it is called once more with the size
+/// of a full page.
+///
+/// # Errors
+/// As [`versions`], and [`KvError::TooLarge`].
+pub fn versions_within(
+    state: &(impl StateRef + ?Sized),
+    key: &Bytes,
+    up_to: Option<u64>,
     (items_max, bytes_max): (usize, usize),
+    reserve: Reserve<'_>,
 ) -> KvResult<Versions> {
     let compacted_at = compacted(state, rows::revision(state));
     let up_to = check_read_revision(state, up_to)?.unwrap_or(u64::MAX);
@@ -94,6 +125,10 @@ pub fn versions(
             return Ok(Versions { more: true, ..found });
         }
         bytes += key.len() + kv.value.len();
+        if !reserve(bytes) {
+            reserve(bytes_max.saturating_add(kv.value.len()));
+            return Err(KvError::TooLarge);
+        }
         found.changes.push(kv);
         known = if at.main > compacted_at {
             unswept.take().unwrap_or_else(|| history::replaced_at(state, at))

@@ -3,6 +3,7 @@
 //! Finally they are applied in order, and each sees the effects of those before it.
 
 pub(crate) mod budget;
+pub(crate) mod estimate;
 pub(crate) mod plan;
 
 use prost::Message as _;
@@ -25,10 +26,12 @@ use crate::rows::{RECORD, RevisionCounter, revision};
 use crate::tuning::APPLY;
 use crate::{KeyRange, KvError, KvOutcome, KvResult, Reserve, V2_QUOTAS, V4_WORK_BUDGET, V6_ETCD_MIGRATION, lease};
 
+/// The most bytes of keys and values in the response to a write.
+///
 /// The estimate of what a writing transaction reads omits single keys, old and previous values, and its own puts. A
 /// response that exceeds this limit is dropped. The changes are still applied, so it is not part of the machine
 /// version.
-const RESPONSE_BYTES_MAX: usize = 2 * APPLY.txn_read_bytes_max.default;
+pub const WRITE_RESPONSE_BYTES_MAX: usize = 2 * APPLY.txn_read_bytes_max.default;
 
 /// The bytes that remain for the keys of a response; `None` once it is exceeded.
 struct ResponseBudget(Option<usize>);
@@ -61,7 +64,7 @@ pub(crate) fn apply(
     };
     check(state, version, current.revision, &plan, &mut 0)?;
     let mut writer = WriteTxn::within(state, current, sweep::step_size(version, quota));
-    let mut budget = ResponseBudget(Some(RESPONSE_BYTES_MAX));
+    let mut budget = ResponseBudget(Some(WRITE_RESPONSE_BYTES_MAX));
     let response = execute(&mut writer, &plan, &mut budget, &mut KeyRangeSet::default())?;
     Ok(match budget.0 {
         Some(_) => KvOutcome::Txn(TxnResponse { header: ResponseHeader::at(writer.revision()), ..response }),

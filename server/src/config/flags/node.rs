@@ -129,7 +129,7 @@ pub(crate) struct CommonArgs {
           value_parser = clap::value_parser!(u64).range(32..=1_048_576))]
     reserve_mib: u64,
 
-    /// Memory limit in MiB, divided among caches, requests, responses, watchers and connections
+    /// Memory limit in MiB, for caches, requests, responses, watchers and connections
     /// [default: the cgroup's limit, or else half of the host's memory]
     #[arg(long, env = "QUORATE_MEMORY_LIMIT_MIB", value_name = "MIB",
           value_parser = clap::value_parser!(u64).range(quorate_store::inside::LIMIT_MIB_MIN..=16_777_216))]

@@ -80,7 +80,7 @@ problem_types! {
     Unreachable: "unreachable", SERVICE_UNAVAILABLE, "the cluster cannot be reached";
     /// The deadline passed before anything was done.
     Timeout: "timeout", SERVICE_UNAVAILABLE, "the deadline passed";
-    /// A queue or the memory budget is full, or the disk or the state machine is too slow.
+    /// A queue is full, a request has waited too long for memory, or the disk or the state machine is too slow.
     Overloaded: "overloaded", SERVICE_UNAVAILABLE, "the node is overloaded";
     /// The quota is reached, or the disk of the leader or of too many voters is full. Reads still work.
     DiskFull: "disk-full", INSUFFICIENT_STORAGE, "the disk is full";
@@ -258,7 +258,7 @@ impl Problem {
 /// Why the server stopped reading a request body.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(crate) enum BodyReadError {
-    #[error("the node is busy: the requests and responses in flight use its whole memory budget")]
+    #[error("the node is busy: it has no memory for this request; try again later, or raise its --memory-limit-mib")]
     Overloaded,
     #[error("the node is stopping, and cannot wait for the rest of the request; send it to another node")]
     Stopping,

@@ -49,16 +49,18 @@ impl Backend {
     /// Also returns the current revision.
     pub(super) fn first_page(&self, listing: Listing, consistency: Consistency) -> Pending<'_, (u64, ListPage)> {
         pending(&self.service, async move {
-            self.service
-                .read_history(consistency, &prefix_range(&listing.prefix), move |state| listing.page(state))
-                .await
+            let range = prefix_range(&listing.prefix);
+            let found = self
+                .service
+                .read_history(consistency, &range, move |state, reserve| listing.page_within(state, reserve));
+            Ok(found.await?.value)
         })
     }
 
     pub(super) fn next_page(&self, listing: Listing) -> Pending<'_, ListPage> {
         pending(&self.service, async move {
             match self.service.continue_listing(&prefix_range(&listing.prefix), listing).await {
-                Ok(page) => Ok(page),
+                Ok(page) => Ok(page.value),
                 Err(error) => Err(with_oldest_revision(&self.service, error, Consistency::Stale).await),
             }
         })
@@ -71,7 +73,10 @@ impl Backend {
     }
 
     pub(super) fn put(&self, request: PutRequest) -> Pending<'_, u64> {
-        pending(&self.service, async move { Ok(self.service.put(request.into(), Idempotency::NONE).await?.revision) })
+        pending(
+            &self.service,
+            async move { Ok(self.service.put(request.into(), Idempotency::NONE).await?.value.revision) },
+        )
     }
 
     pub(super) fn txn(&self, request: TxnRequest) -> Pending<'_, TxnResponse> {

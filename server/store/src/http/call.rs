@@ -15,9 +15,6 @@ use crate::api::etcd::{gateway, panicked};
 use crate::api::problem::{BodyReadError, Outcome, Problem, ProblemType};
 use crate::api::watch_format::WatchFormat;
 
-const RESPONSE_DROPPED: &str = "etcdserver: the node is busy: the request was executed, but there is no memory for its \
-                                response; read again later, or at another node";
-
 /// The API that a request is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ApiKind {
@@ -35,10 +32,8 @@ pub(crate) struct CallInfo {
     pub(super) is_long_lived: bool,
     /// Whether the body is a stream of messages, which may stay open while responses flow.
     pub(super) is_duplex: bool,
-    /// Whether the request renews leases. It must continue while the response budget is exhausted.
+    /// Whether the request renews leases. It never waits for memory.
     pub(super) is_keep_alive: bool,
-    /// Whether the response is an endless stream of events. Over HTTP/2 it pauses while its memory budget is exhausted.
-    pub(super) has_events: bool,
     /// Whether the HTTP method is read-only.
     pub(super) is_read: bool,
     /// The response format of a REST watch.
@@ -51,16 +46,7 @@ impl CallInfo {
             let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
             let watch = (is_read && request.uri().path() == "/watch").then(|| WatchFormat::of(request.headers()));
             let is_long_lived = watch.is_some();
-            let has_events = watch.is_some();
-            return Self {
-                api: ApiKind::Rest,
-                is_long_lived,
-                is_duplex: false,
-                is_keep_alive: false,
-                has_events,
-                is_read,
-                watch,
-            };
+            return Self { api: ApiKind::Rest, is_long_lived, is_duplex: false, is_keep_alive: false, is_read, watch };
         }
         let path = request.uri().path();
         let headers = request.headers();
@@ -70,15 +56,8 @@ impl CallInfo {
             Some(kind) if kind.as_bytes().starts_with(b"application/grpc") => ApiKind::Grpc,
             _ => ApiKind::Rest,
         };
-        let unary = Self {
-            api,
-            is_long_lived: false,
-            is_duplex: false,
-            is_keep_alive: false,
-            has_events: false,
-            is_read: false,
-            watch: None,
-        };
+        let unary =
+            Self { api, is_long_lived: false, is_duplex: false, is_keep_alive: false, is_read: false, watch: None };
         let long_lived = Self { is_long_lived: true, ..unary };
         match method.unwrap_or(path) {
             // With a known length, no further renewals follow.
@@ -88,8 +67,8 @@ impl CallInfo {
             "lease/keepalive" | "/etcdserverpb.Lease/LeaseKeepAlive" => {
                 Self { is_duplex: true, is_keep_alive: true, ..long_lived }
             }
-            "watch" | "/etcdserverpb.Watch/Watch" => Self { is_duplex: true, has_events: true, ..long_lived },
-            "election/observe" | "/v3electionpb.Election/Observe" => Self { has_events: true, ..long_lived },
+            "watch" | "/etcdserverpb.Watch/Watch" => Self { is_duplex: true, ..long_lived },
+            "election/observe" | "/v3electionpb.Election/Observe" => long_lived,
             "lock/lock" | "/v3lockpb.Lock/Lock" => long_lived,
             "election/campaign" | "/v3electionpb.Election/Campaign" => long_lived,
             "/grpc.health.v1.Health/Watch" => long_lived,
@@ -135,20 +114,6 @@ impl CallInfo {
         })
     }
 
-    /// Replaces a response that exceeds the memory budget.
-    pub(super) fn response_dropped(self) -> Response {
-        self.unavailable(RESPONSE_DROPPED).unwrap_or_else(|| {
-            if self.is_read {
-                self.problem(BodyReadError::Overloaded.into())
-            } else {
-                ProblemType::OutcomeUnknown
-                    .problem(RESPONSE_DROPPED.trim_start_matches("etcdserver: "))
-                    .with_outcome(Outcome::Unknown)
-                    .into_response()
-            }
-        })
-    }
-
     /// The REST response to a request that has changed nothing.
     pub(super) fn problem(self, problem: Problem) -> Response {
         if self.is_read { problem } else { problem.with_outcome(Outcome::NotApplied) }.into_response()
@@ -156,8 +121,7 @@ impl CallInfo {
 
     /// The last frame of a response that has started and cannot continue; `None` if the API cannot express that.
     pub(super) fn last_frame(self, why: BodyReadError) -> Option<Frame<Bytes>> {
-        let status =
-            Status::unavailable(if matches!(why, BodyReadError::Overloaded) { RESPONSE_DROPPED } else { message(why) });
+        let status = Status::unavailable(message(why));
         match self.api {
             ApiKind::Rest => self.watch.map(|format| Frame::data(format.failure(&why.into()).into())),
             ApiKind::Grpc => {
@@ -181,8 +145,8 @@ impl CallInfo {
 fn message(why: BodyReadError) -> &'static str {
     match why {
         BodyReadError::Overloaded => {
-            "etcdserver: the node is busy: requests and responses in flight use all the memory that it allows them; \
-             try again later, or at another node"
+            "etcdserver: the node is busy: it has no memory for this request; try again later or at another node, or \
+             raise its --memory-limit-mib"
         }
         // Clients compare this text.
         BodyReadError::Stopping => "etcdserver: server stopped",

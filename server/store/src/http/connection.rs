@@ -4,27 +4,28 @@ use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::task::AtomicWaker;
+use quorate::inside::lock;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 
-use super::memory_budget::{GlobalBudget, MemoryBudget};
+use super::memory::{ConnMemory, PROGRESS_BYTES, STALL_PERIOD, STALL_PERIODS_MAX};
 use super::per_ip::IpState;
 use super::socket::{ClientSocket, IoPoll};
 use crate::observability::request_log::ConnectionCounters;
+use crate::service::memory::{MemoryKind, Reservation};
 
-/// The memory that a request and its response may use without a charge: about the size of the connection's buffers.
+/// A request head up to this size needs no reservation: that of its connection covers it.
 const UNMETERED_BYTES: usize = 16 << 10;
-/// The minimum reservation, so that a body that arrives in small pieces rarely touches the budget.
-const RESERVE_STEP_BYTES: usize = 64 << 10;
 /// A client that has stalled for this many seconds in the middle of a request may be evicted.
-const STALL_TIMEOUT_S: u32 = 5;
+const STALL_TIMEOUT_S: u32 = STALL_PERIOD.as_secs() as u32;
+const TRANSFER_TIMEOUT_S: u32 = STALL_PERIODS_MAX * STALL_TIMEOUT_S;
 /// For how many [drain ticks](ConnState::drain_tick) a connection stays open without a request, or after its last
 /// response. A busy client sends its next request within this time.
 const DRAIN_TICKS_MAX: u32 = 50;
@@ -68,10 +69,9 @@ impl ConnPhase {
     const fn timeout(self) -> (u32, usize) {
         match self {
             Self::Idle => (120, usize::MAX),
-            Self::Receiving | Self::Responding => (30, 512 << 10),
-            Self::Streaming => (30, 8 << 20),
-            Self::Watching => (30, 64 << 10),
-            Self::Lingering => (30, usize::MAX),
+            Self::Receiving | Self::Responding | Self::Watching => (TRANSFER_TIMEOUT_S, PROGRESS_BYTES),
+            Self::Streaming => (TRANSFER_TIMEOUT_S, 8 << 20),
+            Self::Lingering => (TRANSFER_TIMEOUT_S, usize::MAX),
             Self::Processing => (u32::MAX, usize::MAX),
         }
     }
@@ -118,14 +118,16 @@ pub(super) struct ConnState {
     is_long_lived: AtomicBool,
     /// Whether the socket will not wake the task when that client disconnects.
     needs_wake: AtomicBool,
-    budget: Arc<MemoryBudget>,
+    memory: Arc<ConnMemory>,
+    /// For the longest request head so far: the read buffer does not shrink.
+    head_memory: Mutex<Reservation>,
     per_ip: Arc<IpState>,
     close_mode: AtomicU8,
     task: AtomicWaker,
 }
 
 impl ConnState {
-    pub(super) fn new(global: Arc<GlobalBudget>, per_ip: Arc<IpState>) -> Self {
+    pub(super) fn new(memory: Arc<ConnMemory>, per_ip: Arc<IpState>) -> Self {
         Self {
             phase: AtomicU8::new(ConnPhase::Idle as u8),
             waited_s: AtomicU32::default(),
@@ -137,15 +139,16 @@ impl ConnState {
             is_in_head: AtomicBool::default(),
             is_long_lived: AtomicBool::default(),
             needs_wake: AtomicBool::default(),
-            budget: MemoryBudget::new(global, per_ip.used.clone()),
+            head_memory: Mutex::new(memory.account.empty(MemoryKind::Connections)),
+            memory,
             per_ip,
             close_mode: AtomicU8::new(CloseMode::KeepOpen as u8),
             task: AtomicWaker::new(),
         }
     }
 
-    pub(super) fn budget(&self) -> &Arc<MemoryBudget> {
-        &self.budget
+    pub(super) fn memory(&self) -> &Arc<ConnMemory> {
+        &self.memory
     }
 
     pub(super) fn per_ip(&self) -> &IpState {
@@ -198,16 +201,6 @@ impl ConnState {
         self.unread.load(Relaxed)
     }
 
-    /// Reserves a total of `bytes` for this connection until [`ConnState::release`]. Returns whether they fit.
-    pub(super) fn reserve(&self, bytes: usize) -> bool {
-        let held = self.budget.reserved();
-        bytes <= held.max(UNMETERED_BYTES) || self.budget.reserve((bytes - held).saturating_add(RESERVE_STEP_BYTES))
-    }
-
-    pub(super) fn release(&self) {
-        self.budget.release();
-    }
-
     /// Called once a second: closes the connection if its client has timed out.
     pub(super) fn tick(&self) {
         if self.needs_wake.swap(false, Relaxed) {
@@ -215,7 +208,8 @@ impl ConnState {
         }
         let phase = self.phase();
         let (seconds, bytes) = phase.timeout();
-        if self.transferred.load(Relaxed) >= bytes {
+        let waits_for_memory = phase == ConnPhase::Receiving && self.memory.account.is_waiting(MemoryKind::Requests);
+        if waits_for_memory || self.transferred.load(Relaxed) >= bytes {
             self.transferred.store(0, Relaxed);
             self.waited_s.store(0, Relaxed);
         }
@@ -226,7 +220,14 @@ impl ConnState {
         };
         // Other clients are waiting for a connection that is being closed.
         let seconds = if self.close_mode() == CloseMode::KeepOpen { seconds } else { seconds.min(STALL_TIMEOUT_S) };
-        if waits && self.waited_s.fetch_add(1, Relaxed) >= seconds {
+        if !waits {
+            return;
+        }
+        let waited_s = self.waited_s.fetch_add(1, Relaxed);
+        let is_unread = matches!(phase, ConnPhase::Responding | ConnPhase::Streaming | ConnPhase::Watching)
+            && waited_s >= STALL_TIMEOUT_S
+            && self.transferred.load(Relaxed) < PROGRESS_BYTES * (waited_s / STALL_TIMEOUT_S) as usize;
+        if waited_s >= seconds || (is_unread && self.memory.must_evict(MemoryKind::Responses)) {
             match self.close_mode() {
                 // The client gets a response first.
                 CloseMode::Drain if phase == ConnPhase::Receiving => self.close(CloseMode::Reject),
@@ -250,10 +251,12 @@ impl ConnState {
         }
     }
 
-    /// The eviction rank, highest first: the connection whose client has kept the node waiting longest, then one that
-    /// never had a request, then one whose request has arrived, because its response will announce the close.
-    pub(super) fn idleness(&self) -> (u32, bool, bool) {
-        (self.waited_s.load(Relaxed), !self.used.load(Relaxed), self.phase() == ConnPhase::Processing)
+    /// The eviction rank, highest first: a connection without HTTP/2 requests in flight, then the one whose client has
+    /// kept the node waiting longest, then one that never had a request, then one whose request has arrived, because
+    /// its response will announce the close.
+    pub(super) fn idleness(&self) -> (bool, u32, bool, bool) {
+        let has_no_requests = !self.memory.account.holds(MemoryKind::Streams);
+        (has_no_requests, self.waited_s.load(Relaxed), !self.used.load(Relaxed), self.phase() == ConnPhase::Processing)
     }
 
     /// Closes the connection: at once if its client has stalled, otherwise between two requests.
@@ -300,9 +303,10 @@ impl ConnState {
         self.task.register(task);
     }
 
-    /// Whether more may be read. A long head is charged to the budget, like a body.
+    /// Whether more may be read. A long head needs a reservation.
     fn may_receive(&self) -> bool {
-        !self.is_in_head.load(Relaxed) || self.reserve(self.transferred.load(Relaxed))
+        let bytes = self.transferred.load(Relaxed);
+        !self.is_in_head.load(Relaxed) || bytes <= UNMETERED_BYTES || lock(&self.head_memory).try_grow(bytes)
     }
 
     fn received(&self, bytes: usize) {
@@ -332,7 +336,6 @@ impl ConnState {
     /// Called when all output is written.
     fn flushed(&self) {
         if self.phase() == ConnPhase::Responding {
-            self.release();
             self.enter(ConnPhase::Idle);
         }
     }
@@ -386,18 +389,19 @@ impl TrackedSocket {
 
     /// Whether the client has closed its side; if not, registers for a wake-up. hyper does not read while it responds.
     fn is_peer_closed(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some(tcp) = self.socket.tcp() else { return false };
         if !std::mem::replace(&mut self.has_keepalive, true) {
             let probes = TcpKeepalive::new().with_time(KEEPALIVE_INTERVAL).with_interval(KEEPALIVE_INTERVAL);
             // If this fails, a vanished host is noticed at the next write.
-            let _ = SockRef::from(&*self.socket.tcp()).set_tcp_keepalive(&probes);
+            let _ = SockRef::from(&*tcp).set_tcp_keepalive(&probes);
         }
-        match self.socket.tcp().poll_peek(cx, &mut ReadBuf::new(&mut [0])) {
+        match tcp.poll_peek(cx, &mut ReadBuf::new(&mut [0])) {
             Poll::Pending => false,
             Poll::Ready(Ok(0) | Err(_)) => true,
             // The EOF would be behind unread bytes.
             Poll::Ready(Ok(_)) => {
                 self.connection.needs_wake.store(true, Relaxed);
-                let readiness = self.socket.tcp().ready(Interest::READABLE).now_or_never();
+                let readiness = tcp.ready(Interest::READABLE).now_or_never();
                 matches!(readiness, Some(Ok(ready)) if ready.is_read_closed())
             }
         }
@@ -406,9 +410,11 @@ impl TrackedSocket {
 
 impl Drop for TrackedSocket {
     fn drop(&mut self) {
-        if self.connection.close_mode() == CloseMode::Abort {
+        if self.connection.close_mode() == CloseMode::Abort
+            && let Some(tcp) = self.socket.tcp()
+        {
             // Otherwise the kernel would keep trying to send what the client does not read. An error is harmless.
-            let _ = self.socket.tcp().set_zero_linger();
+            let _ = tcp.set_zero_linger();
         }
     }
 }
@@ -475,7 +481,7 @@ impl AsyncWrite for TrackedSocket {
         let mut space = [MaybeUninit::uninit(); UNMETERED_BYTES];
         while self.connection.close_mode() < CloseMode::Graceful {
             let mut scrap = ReadBuf::uninit(&mut space);
-            ready!(Pin::new(self.socket.tcp()).poll_read(cx, &mut scrap))?;
+            ready!(self.socket.transport().poll_read(cx, &mut scrap))?;
             if scrap.filled().is_empty() {
                 break;
             }
@@ -491,13 +497,13 @@ mod tests {
     #[test]
     fn slow_client_is_kept_above_the_minimum_transfer_rate() {
         for (phase, enough) in [
-            (ConnPhase::Receiving, 512 << 10),
-            (ConnPhase::Responding, 512 << 10),
+            (ConnPhase::Receiving, 64 << 10),
+            (ConnPhase::Responding, 64 << 10),
             (ConnPhase::Streaming, 8 << 20),
             (ConnPhase::Watching, 64 << 10),
         ] {
             for (bytes, mode) in [(enough, CloseMode::KeepOpen), (enough - 1, CloseMode::Abort)] {
-                let connection = ConnState::new(Arc::default(), Arc::default());
+                let connection = crate::http::tests::connection();
                 connection.enter(phase);
                 connection.blocked.store(true, Relaxed);
                 for _ in 0..30 {

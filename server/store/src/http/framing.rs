@@ -18,7 +18,7 @@ pub(super) struct MessageFraming {
 #[derive(Debug)]
 enum Syntax {
     /// The body is one message.
-    Whole,
+    Whole { is_announced: bool },
     Grpc {
         length: u32,
         is_compressed: bool,
@@ -30,12 +30,14 @@ enum Syntax {
 }
 
 impl MessageFraming {
-    /// `announced` is the length of the body, or 0.
-    pub(super) fn new(call: CallInfo, announced: usize) -> Self {
+    /// `announced` is the length of the body.
+    pub(super) fn new(call: CallInfo, announced: Option<usize>) -> Self {
         let (syntax, longest) = match call.api {
             ApiKind::Grpc => (Syntax::Grpc { length: 0, is_compressed: false, tail: 0 }, 0),
             ApiKind::Gateway if call.is_duplex => (Syntax::Json(Nesting::default()), 0),
-            ApiKind::Gateway | ApiKind::Rest => (Syntax::Whole, announced),
+            ApiKind::Gateway | ApiKind::Rest => {
+                (Syntax::Whole { is_announced: announced.is_some() }, announced.unwrap_or(0))
+            }
         };
         Self { syntax, partial_bytes: 0, longest }
     }
@@ -58,6 +60,17 @@ impl MessageFraming {
         self.longest
     }
 
+    /// Whether [`longest`](Self::longest) includes all of the message that is arriving.
+    pub(super) fn is_length_known(&self) -> bool {
+        match &self.syntax {
+            Syntax::Whole { is_announced } => *is_announced,
+            Syntax::Grpc { is_compressed, .. } => {
+                self.partial_bytes == 0 || (self.partial_bytes >= PREFIX_BYTES && !is_compressed)
+            }
+            Syntax::Json(nesting) => nesting.is_outside(),
+        }
+    }
+
     pub(super) fn is_between_messages(&self) -> bool {
         self.partial_bytes == 0 || matches!(&self.syntax, Syntax::Json(nesting) if nesting.is_outside())
     }
@@ -67,7 +80,7 @@ impl MessageFraming {
         let first = bytes[0];
         let available = bytes.len();
         match &mut self.syntax {
-            Syntax::Whole => (available, false),
+            Syntax::Whole { .. } => (available, false),
             Syntax::Grpc { length, is_compressed, .. } if self.partial_bytes < PREFIX_BYTES => {
                 match self.partial_bytes {
                     0 => {
@@ -118,11 +131,10 @@ mod tests {
                         is_long_lived: true,
                         is_duplex: true,
                         is_keep_alive: false,
-                        has_events: false,
                         is_read: false,
                         watch: None,
                     },
-                    0,
+                    None,
                 );
                 for piece in body.chunks(cut) {
                     framing.feed(piece);

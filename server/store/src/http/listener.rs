@@ -65,7 +65,7 @@ impl Listener {
     pub(super) async fn accept(&self) -> (TcpStream, SocketAddr) {
         loop {
             let accepted = match self {
-                Self::Tcp(tcp) => tcp.accept().await.inspect(|(stream, _)| set_nodelay(stream)),
+                Self::Tcp(tcp) => tcp.accept().await.inspect(|(stream, _)| set_options(stream)),
                 Self::Unix { listener, .. } => {
                     listener.accept().await.and_then(|(stream, _)| Ok((register(stream.into_std()?)?, LOCAL_CLIENT)))
                 }
@@ -95,7 +95,7 @@ pub(super) fn next_or_close(listener: &mut Option<Listener>) -> Option<(TcpStrea
     loop {
         let served = |(socket, address): (Socket, socket2::SockAddr)| {
             socket.set_nonblocking(true)?;
-            Ok((register(socket).inspect(set_nodelay)?, address.as_socket().unwrap_or(LOCAL_CLIENT)))
+            Ok((register(socket).inspect(set_options)?, address.as_socket().unwrap_or(LOCAL_CLIENT)))
         };
         let accepted = listener.as_ref()?.socket().accept();
         match accepted.and_then(served) {
@@ -125,9 +125,13 @@ fn register(socket: impl Into<OwnedFd>) -> io::Result<TcpStream> {
     TcpStream::from_std(std::net::TcpStream::from(socket.into()))
 }
 
-fn set_nodelay(stream: &TcpStream) {
+fn set_options(stream: &TcpStream) {
     // An error only costs latency. If the connection is already gone, its first read fails, too.
     let _ = stream.set_nodelay(true);
+    // Otherwise the kernel buffers megabytes for a client that does not read, and reports a slow client's progress so
+    // rarely that it seems to have stalled.
+    #[cfg(target_os = "linux")]
+    let _ = SockRef::from(stream).set_tcp_notsent_lowat(super::memory::TURN_BYTES as u32);
 }
 
 /// Whether an accept failed because the client had already closed the connection.

@@ -12,8 +12,8 @@
 //! whose client neither sends nor reads when it should is closed. No request has its own timer.
 //!
 //! A node that runs out of file descriptors cannot write its WAL, and stops, so some are withheld from clients.
-//! Incomplete requests and unread responses are charged to a [memory budget](memory_budget). Connections, handshakes
-//! and memory are shared so that one [IP address](per_ip) may use what is idle, but cannot starve others.
+//! Connections, requests and responses reserve their [memory], and wait for it through flow control. One
+//! [IP address](per_ip) may use all idle connections and handshakes, but cannot lock out others.
 //!
 //! Watches and locks are [long-lived](CallInfo). They end when the client disconnects, and at once on shutdown.
 //!
@@ -29,12 +29,13 @@ mod hosts;
 mod http2;
 mod listener;
 mod malformed;
-mod memory_budget;
+mod memory;
 mod metered;
 mod per_ip;
 mod respond;
 mod routes;
 mod socket;
+mod stream_server;
 #[cfg(test)]
 mod tests;
 
@@ -48,10 +49,12 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Runtime;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 pub(crate) use self::call::CallInfo;
 use self::connection::{CloseMode, ConnState, TrackedSocket};
@@ -62,17 +65,16 @@ pub(crate) use self::hosts::{AuthRequired, HostPolicy};
 pub(crate) use self::listener::Listener;
 use self::listener::next_or_close;
 use self::malformed::BUFFER_BYTES_MAX;
-use self::memory_budget::GlobalBudget;
 pub(crate) use self::routes::Routes;
+pub use self::socket::ByteStream;
 use self::socket::ClientSocket;
+pub use self::stream_server::StreamServer;
 use crate::observability::request_log::{RequestLog, TrackedConnection};
-use crate::service::memory::MemoryShares;
+use crate::service::memory::MemoryPool;
 use crate::service::origin::ClientOrigin;
 
 /// The most concurrent clients, even if the process may open more files.
 const CONNECTIONS_MAX: u64 = 10_000;
-/// What a connection's buffers count against the memory limit.
-const CONNECTION_BYTES: usize = 48 << 10;
 /// File descriptors withheld from clients: for WAL segments, stores and peers.
 const RESERVED_FDS: u64 = 512;
 /// The interval between checks of all connections. [`ConnState`] counts these checks as seconds.
@@ -97,7 +99,12 @@ pub(crate) struct HttpServer {
 impl HttpServer {
     /// Raises the file descriptor limit for [`CONNECTIONS_MAX`] clients, and admits as many as the descriptors and the
     /// memory allow.
-    pub(crate) fn new(hosts: HostPolicy, request_log: Arc<RequestLog>, memory: MemoryShares) -> Arc<Self> {
+    pub(crate) fn new(
+        hosts: HostPolicy,
+        request_log: Arc<RequestLog>,
+        pool: MemoryPool,
+        message_bytes_max: usize,
+    ) -> Arc<Self> {
         let wanted = CONNECTIONS_MAX + RESERVED_FDS;
         let limit = getrlimit(Resource::Nofile);
         let attainable = limit.maximum.unwrap_or(wanted).min(wanted);
@@ -106,8 +113,8 @@ impl HttpServer {
             let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(attainable), maximum: limit.maximum });
         }
         let files = getrlimit(Resource::Nofile).current.unwrap_or(wanted);
-        let capacity = (connections_for_fds(files) as usize).min(memory.connections / CONNECTION_BYTES);
-        Self::with_limit(ConnectionLimit::new(capacity, GlobalBudget::new(memory)), hosts, request_log)
+        let capacity = connections_for_fds(files) as usize;
+        Self::with_limit(ConnectionLimit::new(capacity, pool, message_bytes_max), hosts, request_log)
     }
 
     fn with_limit(limit: Arc<ConnectionLimit>, hosts: HostPolicy, request_log: Arc<RequestLog>) -> Arc<Self> {
@@ -117,7 +124,7 @@ impl HttpServer {
     /// Checks all connections periodically. Time during which the process is paused does not count.
     pub(crate) async fn run_ticker(self: Arc<Self>) {
         loop {
-            sleep(TICK_INTERVAL).await;
+            Runtime::sleep(TICK_INTERVAL).await;
             self.limit.tick();
             self.request_log.collect();
         }
@@ -174,7 +181,7 @@ impl HttpServer {
         }
     }
 
-    /// The task of a connection. The first bytes determine the protocol, even if ALPN has named one.
+    /// The task of a connection.
     async fn serve_connection(
         self: Arc<Self>,
         tcp: TcpStream,
@@ -183,12 +190,26 @@ impl HttpServer {
         hosts: Arc<HostPolicy>,
         routes: impl Fn() -> Routes,
     ) {
+        let socket = async {
+            match &tls {
+                Some(tls) => self.handshakes.accept(tls, tcp, permit.address, permit.connection.per_ip()).await,
+                None => Some(ClientSocket::plain(tcp)),
+            }
+        };
+        self.serve_socket(socket, &permit, &hosts, routes).await;
+    }
+
+    /// The first bytes determine the protocol, even if ALPN has named one.
+    async fn serve_socket(
+        &self,
+        socket: impl Future<Output = Option<ClientSocket>>,
+        permit: &ConnectionPermit,
+        hosts: &HostPolicy,
+        routes: impl Fn() -> Routes,
+    ) {
         let connection = &permit.connection;
         let start = async {
-            let mut socket = match &tls {
-                Some(tls) => self.handshakes.accept(tls, tcp, permit.address, connection.per_ip()).await?,
-                None => ClientSocket::plain(tcp),
-            };
+            let mut socket = socket.await?;
             let is_http2 = socket.starts_with(http2::PREFACE_PREFIX).await.ok()?;
             Some((socket, is_http2))
         };
@@ -197,12 +218,13 @@ impl HttpServer {
             return;
         };
         let certificate_name = socket.certificate_name.take();
-        let origin = ClientOrigin { address: Some(permit.address.ip().to_canonical()), certificate_name };
+        let memory = Some(connection.memory().account.clone());
+        let origin = ClientOrigin { address: Some(permit.address.ip().to_canonical()), certificate_name, memory };
         // Boxed, so that a connection needs no memory for these futures before it sends anything.
         if is_http2 {
-            Box::pin(http2::serve(socket, connection, &hosts, &tracked, &origin, routes)).await
+            Box::pin(http2::serve(socket, connection, hosts, &tracked, &origin, routes)).await
         } else {
-            Box::pin(serve_http1(socket, connection, &hosts, &tracked, &origin, routes)).await
+            Box::pin(serve_http1(socket, connection, hosts, &tracked, &origin, routes)).await
         }
     }
 }

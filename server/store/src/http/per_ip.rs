@@ -1,4 +1,4 @@
-//! The state that all connections from one IP address share, for per-IP limits.
+//! The state that all connections from one IP address share, for fairness in handshakes and evictions.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex};
 use quorate::inside::lock;
 use tokio::sync::Semaphore;
 
-use super::memory_budget::UsedBytes;
 use crate::service::origin::network_of;
 
 /// The concurrent handshakes guaranteed to each address.
@@ -19,8 +18,6 @@ const CPU_PERMITS_PER_IP: usize = 2;
 #[derive(Debug)]
 pub(super) struct IpState {
     connections: AtomicUsize,
-    /// The sum of the connections' memory budgets.
-    pub(super) used: Arc<UsedBytes>,
     pub(super) handshakes: Semaphore,
     pub(super) cpu_permits: Semaphore,
 }
@@ -29,7 +26,7 @@ impl Default for IpState {
     fn default() -> Self {
         let handshakes = Semaphore::new(HANDSHAKES_PER_IP);
         let cpu_permits = Semaphore::new(CPU_PERMITS_PER_IP);
-        Self { connections: AtomicUsize::default(), used: Arc::default(), handshakes, cpu_permits }
+        Self { connections: AtomicUsize::default(), handshakes, cpu_permits }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Handles one HTTP/1.1 request: checks the host policy, and limits the memory of the request and the response.
+//! Handles one HTTP/1.1 request: checks the host policy, and accounts for the memory of the request and the response.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -13,19 +13,20 @@ use axum::{BoxError, Error, Router};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming, SizeHint};
+use quorate::inside::Runtime;
 use tower::Service;
 
-use super::call::{ApiKind, CallInfo};
+use super::call::CallInfo;
 use super::connection::{CloseMode, ConnPhase, ConnState};
 use super::hosts::HostPolicy;
-use super::memory_budget::{BudgetKind, Charge, SMALL_BYTES};
-use super::metered::{MeteredBody, SharedCharge};
+use super::memory::SMALL_BYTES;
+use super::metered::{MeteredBody, SharedReservation};
 use crate::api::problem::BodyReadError;
 use crate::observability::request_log::{body_arrived, body_awaited};
-use crate::service::memory::PoolPressure;
+use crate::service::ReservedBody;
 use crate::service::origin::ClientOrigin;
 
-/// Returns the router's response, or an error if the host policy rejects the request or memory is exhausted.
+/// Returns the router's response, or an error if the host policy rejects the request.
 pub(super) async fn respond(
     connection: &Arc<ConnState>,
     hosts: &HostPolicy,
@@ -36,7 +37,8 @@ pub(super) async fn respond(
     let version = request.version();
     connection.start_request(!request.body().is_end_stream());
     connection.set_long_lived(call.is_long_lived);
-    let request = request.map(|body| request_body(connection, call, body));
+    let reservation = SharedReservation::default();
+    let request = request.map(|body| request_body(connection, call, body, &reservation));
     let response = match hosts.check(&request, &ClientOrigin::of(&request)) {
         Ok(()) if call.is_long_lived => {
             // A change of the close mode wakes this task.
@@ -54,12 +56,12 @@ pub(super) async fn respond(
             call.problem(problem)
         }
     };
-    connection.release();
+    drop(reservation);
     let (mut response, phase) = charge_response(connection, call, response);
     if connection.is_unread() {
         // Let hyper notice the unread body. It drains the rest if that has arrived, and otherwise announces in the
         // response that it will close the connection.
-        tokio::task::yield_now().await;
+        Runtime::yield_now().await;
     }
     if connection.close_mode() != CloseMode::KeepOpen {
         // hyper closes the connection after this response. An HTTP/1.0 client would otherwise be sent keep-alive.
@@ -75,65 +77,36 @@ fn is_interrupted(connection: &ConnState, call: CallInfo) -> bool {
     call.is_long_lived && connection.close_mode() != CloseMode::KeepOpen
 }
 
-fn request_body(connection: &Arc<ConnState>, call: CallInfo, body: Incoming) -> Body {
+fn request_body(connection: &Arc<ConnState>, call: CallInfo, body: Incoming, reservation: &SharedReservation) -> Body {
     if body.is_end_stream() {
         return Body::empty();
     }
-    let body = RequestBody { body, connection: connection.clone(), call, bytes: 0, is_complete: false };
-    if call.is_duplex {
-        Body::new(MeteredBody::new(body, call, connection.budget().clone(), SharedCharge::default()))
-    } else {
-        Body::new(body)
-    }
+    let body = RequestBody { body, connection: connection.clone(), call, is_complete: false };
+    Body::new(MeteredBody::new(body, call, connection.memory().clone(), reservation.clone()))
 }
 
-/// Charges a response's memory, and returns the phase in which it is sent.
+/// Counts a response's memory unless its handler does, and returns the phase in which it is sent.
 fn charge_response(connection: &Arc<ConnState>, call: CallInfo, response: Response) -> (Response, ConnPhase) {
-    let Some(Ok(bytes)) = response.body().size_hint().exact().map(usize::try_from) else {
-        let response =
-            response.map(|body| Body::new(StreamingBody { body: Some(body), connection: connection.clone(), call }));
+    let is_reserved = response.extensions().get::<ReservedBody>().is_some();
+    let Some(bytes) = response.body().size_hint().exact() else {
+        let streaming = |body| StreamingBody { body: Some(body), connection: connection.clone(), call, is_reserved };
+        let response = response.map(|body| Body::new(streaming(body)));
         return (response, if call.is_long_lived { ConnPhase::Watching } else { ConnPhase::Streaming });
     };
-    let counted = if response.extensions().get::<PoolPressure>().is_some() {
-        Some(response)
-    } else if call.api == ApiKind::Gateway && bytes > SMALL_BYTES {
-        connection.budget().try_charge(BudgetKind::Responses, bytes).map(|charge| {
-            let charge = Arc::new(charge);
-            let count = move |frame: Frame<Bytes>| frame.map_data(|bytes| ChargedBytes::bytes(bytes, charge.clone()));
-            let mut response = response.map(|body| Body::new(body.map_frame(count)));
-            response.headers_mut().insert(header::CONTENT_LENGTH, bytes.into());
-            response
-        })
-    } else {
-        connection.reserve(bytes).then_some(response)
-    };
-    (counted.unwrap_or_else(|| call.response_dropped()), ConnPhase::Responding)
-}
-
-/// Bytes that are charged until hyper has written them.
-struct ChargedBytes {
-    bytes: Bytes,
-    _charge: Arc<Charge>,
-}
-
-impl ChargedBytes {
-    fn bytes(bytes: Bytes, charge: Arc<Charge>) -> Bytes {
-        Bytes::from_owner(Self { bytes, _charge: charge })
+    if is_reserved || bytes <= SMALL_BYTES as u64 {
+        return (response, ConnPhase::Responding);
     }
+    let memory = connection.memory().clone();
+    let charge = move |frame: Frame<Bytes>| frame.map_data(|bytes| memory.charge(bytes));
+    let mut response = response.map(|body| Body::new(body.map_frame(charge)));
+    response.headers_mut().insert(header::CONTENT_LENGTH, bytes.into());
+    (response, ConnPhase::Responding)
 }
 
-impl AsRef<[u8]> for ChargedBytes {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
-/// A request body that is read only while the budget has capacity for it.
+/// A request body that reports its end to the connection.
 struct RequestBody {
     body: Incoming,
     connection: Arc<ConnState>,
-    /// How many bytes have arrived.
-    bytes: usize,
     call: CallInfo,
     is_complete: bool,
 }
@@ -146,18 +119,10 @@ impl HttpBody for RequestBody {
         if self.connection.close_mode() == CloseMode::Reject {
             return Poll::Ready(Some(Err(self.call.body_error(BodyReadError::Stopping))));
         }
-        let announced = usize::try_from(self.body.size_hint().lower()).unwrap_or(usize::MAX);
-        // A stream of messages is metered instead.
-        if !self.call.is_duplex && !self.connection.reserve(self.bytes.saturating_add(announced)) {
-            return Poll::Ready(Some(Err(self.call.body_error(BodyReadError::Overloaded))));
-        }
         let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
             body_awaited();
             return Poll::Pending;
         };
-        if let Some(Ok(frame)) = &frame {
-            self.bytes += frame.data_ref().map_or(0, Bytes::len);
-        }
         if frame.is_none() || self.body.is_end_stream() {
             self.is_complete = true;
             self.connection.end_request_body();
@@ -189,20 +154,10 @@ struct StreamingBody {
     body: Option<Body>,
     connection: Arc<ConnState>,
     call: CallInfo,
+    is_reserved: bool,
 }
 
 impl StreamingBody {
-    fn charge(&mut self, frame: Frame<Bytes>) -> Result<Frame<Bytes>, Error> {
-        let bytes = frame.data_ref().map_or(0, Bytes::len);
-        if bytes <= SMALL_BYTES || self.call.is_keep_alive {
-            return Ok(frame);
-        }
-        match self.connection.budget().overcommit(BudgetKind::Responses, bytes) {
-            Some(charge) => Ok(frame.map_data(|bytes| ChargedBytes::bytes(bytes, Arc::new(charge)))),
-            None => self.abort(BodyReadError::Overloaded),
-        }
-    }
-
     fn abort(&mut self, why: BodyReadError) -> Result<Frame<Bytes>, Error> {
         self.body = None;
         self.connection.close(CloseMode::Graceful);
@@ -227,6 +182,7 @@ impl HttpBody for StreamingBody {
             return Poll::Ready(Some(self.abort(BodyReadError::Stopping)));
         }
         let frame = ready!(Pin::new(body).poll_frame(cx)?);
-        Poll::Ready(frame.map(|frame| self.charge(frame)))
+        let charge = |bytes| if self.is_reserved { bytes } else { self.connection.memory().charge(bytes) };
+        Poll::Ready(frame.map(|frame| Ok(frame.map_data(charge))))
     }
 }

@@ -1,5 +1,6 @@
 //! A client's byte stream, with or without TLS.
 
+use std::fmt::Debug;
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,6 +11,11 @@ use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
 pub(super) type IoPoll<T> = Poll<io::Result<T>>;
+
+/// A connection that is not a socket of the operating system.
+pub trait ByteStream: AsyncRead + AsyncWrite + Debug + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Debug + Send + Unpin> ByteStream for T {}
 
 /// Written data may stay buffered until it is flushed.
 #[derive(Debug)]
@@ -25,6 +31,7 @@ pub(super) struct ClientSocket {
 enum SocketLayer {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
+    Other(Box<dyn ByteStream>),
 }
 
 impl ClientSocket {
@@ -36,11 +43,25 @@ impl ClientSocket {
         Self { layer: SocketLayer::Tls(Box::new(stream)), peeked: Vec::new(), certificate_name }
     }
 
-    /// The underlying TCP stream.
-    pub(super) fn tcp(&mut self) -> &mut TcpStream {
+    pub(super) fn other(stream: Box<dyn ByteStream>) -> Self {
+        Self { layer: SocketLayer::Other(stream), peeked: Vec::new(), certificate_name: None }
+    }
+
+    /// The underlying TCP stream, if there is one.
+    pub(super) fn tcp(&mut self) -> Option<&mut TcpStream> {
         match &mut self.layer {
-            SocketLayer::Plain(stream) => stream,
-            SocketLayer::Tls(stream) => stream.get_mut().0,
+            SocketLayer::Plain(stream) => Some(stream),
+            SocketLayer::Tls(stream) => Some(stream.get_mut().0),
+            SocketLayer::Other(_) => None,
+        }
+    }
+
+    /// The stream below TLS.
+    pub(super) fn transport(&mut self) -> Pin<&mut dyn ByteStream> {
+        match &mut self.layer {
+            SocketLayer::Plain(stream) => Pin::new(stream),
+            SocketLayer::Tls(stream) => Pin::new(stream.get_mut().0),
+            SocketLayer::Other(stream) => Pin::new(&mut **stream),
         }
     }
 
@@ -62,6 +83,7 @@ impl ClientSocket {
         match &mut self.layer {
             SocketLayer::Plain(stream) => Pin::new(stream),
             SocketLayer::Tls(stream) => Pin::new(&mut **stream),
+            SocketLayer::Other(stream) => Pin::new(stream),
         }
     }
 }
@@ -78,6 +100,7 @@ impl AsyncRead for ClientSocket {
         let polled = match &mut self.layer {
             SocketLayer::Plain(stream) => Pin::new(stream).poll_read(cx, buf),
             SocketLayer::Tls(stream) => Pin::new(&mut **stream).poll_read(cx, buf),
+            SocketLayer::Other(stream) => Pin::new(stream).poll_read(cx, buf),
         };
         match polled {
             Poll::Pending if ahead > 0 => Poll::Ready(Ok(())),
@@ -112,7 +135,7 @@ impl AsyncWrite for ClientSocket {
         ready!(self.as_mut().poll_flush(cx))?;
         match self.writer().poll_shutdown(cx) {
             // Only `close_notify` is blocked. It is not worth waiting for a client that does not read.
-            Poll::Pending => Pin::new(self.tcp()).poll_shutdown(cx),
+            Poll::Pending => self.transport().poll_shutdown(cx),
             ended => ended,
         }
     }

@@ -32,7 +32,7 @@ use self::host::LocalHost;
 pub use self::settings::{BindError, Settings};
 use crate::handle::{Instance, Store};
 use crate::observability::metrics::{CountingKv, MetricsExporter};
-use crate::service::memory::scale_to_memory;
+use crate::service::memory::{MemoryPool, scale_to_memory};
 use crate::service::{EtcdSeal, Service};
 
 /// The limit of a graceful shutdown. A supervisor may kill the process after 30 seconds.
@@ -41,6 +41,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(19);
 /// A node whose listeners are bound, and which has not started yet.
 pub struct Bound {
     settings: Settings,
+    memory: MemoryPool,
     /// `None` once the node has started.
     frontend: Option<Frontend>,
     etcd_locks: Option<EtcdLocks>,
@@ -62,8 +63,9 @@ pub(crate) async fn bind(mut settings: Settings, routes: Option<AppRoutes>) -> R
         None => None,
     };
     let is_migrating = settings.migration.is_enabled && seal.is_some();
-    frontend.bind(&mut settings, is_migrating).await?;
-    Ok(Bound { settings, frontend: Some(frontend), etcd_locks, seal })
+    let memory = MemoryPool::for_limit(settings.options.budgets.memory_bytes);
+    frontend.bind(&mut settings, &memory, is_migrating).await?;
+    Ok(Bound { settings, memory, frontend: Some(frontend), etcd_locks, seal })
 }
 
 /// The error message for a setting that this build does not support.
@@ -98,7 +100,7 @@ impl Bound {
     }
 
     fn service(&mut self, node: Node, frontend: &Frontend) -> Service {
-        let service = Service::with_options(node, self.settings.options);
+        let service = Service::with_memory(node, self.settings.options, &self.memory);
         service.set_observer(frontend.observer());
         if let Some(seal) = self.seal.take() {
             service.set_etcd_seal(seal);

@@ -10,6 +10,7 @@ use super::host::CertSource;
 use super::settings::{BindError, Settings};
 use crate::handle::Store;
 use crate::observability::metrics::MetricsExporter;
+use crate::service::memory::MemoryPool;
 use crate::service::{ClientRates, RequestObserver, RequestPhase, RevisionWriter, SlowRequest, WriteEffect};
 
 /// Has no values: there is no server for routes.
@@ -24,7 +25,12 @@ impl Frontend {
         Ok(Self { request_log: Arc::new(EmptyRequestLog { slow_threshold: settings.slow_threshold }) })
     }
 
-    pub(super) async fn bind(&mut self, _: &mut Settings, _is_migrating: bool) -> Result<(), BindError> {
+    pub(super) async fn bind(
+        &mut self,
+        _: &mut Settings,
+        _: &MemoryPool,
+        _is_migrating: bool,
+    ) -> Result<(), BindError> {
         Ok(())
     }
 

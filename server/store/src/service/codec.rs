@@ -1,12 +1,14 @@
 //! Decodes large requests and encodes large responses on a blocking thread, within reserved memory.
 
+use std::ops::RangeInclusive;
+
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
 use quorate::{Bytes, Reason};
 
-use super::memory::{PoolPressure, Reserved};
-use super::{Error, Result, Service};
-use crate::tuning::{CODEC, REJECTION};
+use super::memory::{MemoryKind, Reservation, Reserved, Shortage};
+use super::{Error, RequestPhase, Result, Service};
+use crate::tuning::CODEC;
 
 /// Estimates the memory that the objects and arrays of a JSON text take once parsed, excluding strings.
 pub(crate) fn json_structure_bytes(text: &[u8]) -> usize {
@@ -21,61 +23,61 @@ impl Service {
         bytes: usize,
         decode: impl FnOnce() -> T + Send + 'static,
     ) -> Result<Reserved<T>> {
-        if !CODEC.unreserved_bytes.is_exceeded_by(bytes) {
-            return Ok(decode().into());
+        let pool = self.memory().pool();
+        let bytes_max = pool.size().reservation_max();
+        if bytes > bytes_max {
+            pool.record(MemoryKind::Decoding, Shortage::TooLarge);
+            return Err(Error::RequestTooComplex { bytes, bytes_max });
         }
-        if bytes > self.decoding.bytes() {
-            return Err(Error::RequestTooComplex { bytes, bytes_max: self.decoding.bytes() });
-        }
-        let memory = Box::pin(Runtime::timeout(REJECTION.decoding_timeout.get(), self.decoding.reserve(bytes))).await;
-        REJECTION.decoding_timeout.record(memory.is_err());
-        let memory = Some(memory.map_err(|_| Error::NotApplied(Reason::Overloaded))?);
+        let memory = if bytes == 0 { None } else { Some(self.reserve(MemoryKind::Decoding, bytes..=bytes).await?) };
         if !CODEC.inline_bytes.is_exceeded_by(bytes) {
             return Ok(Reserved { value: decode(), memory });
         }
         let decoded = Runtime::spawn_blocking(move || Reserved { value: decode(), memory }).await;
         decoded.map_err(|error| Error::NotApplied(Reason::Failed(format!("the request could not be decoded: {error}"))))
     }
-}
 
-pub(crate) struct EncodedResponse {
-    pub(crate) bytes: Bytes,
-    /// `None` if no memory is reserved for the response.
-    pub(super) pressure: Option<PoolPressure>,
-}
-
-impl EncodedResponse {
-    /// Encodes a value of about `len` bytes. `encode` gets an empty buffer.
+    /// Encodes a response of about `len` bytes. `encode` gets an empty buffer. The result holds its memory reservation.
     pub(crate) async fn encode<T: Send + 'static>(
+        &self,
         Reserved { value, memory }: Reserved<T>,
         len: impl FnOnce(&T) -> usize,
         encode: impl FnOnce(&T, Vec<u8>) -> Vec<u8> + Send + 'static,
-    ) -> Result<Self> {
-        let is_inline = match &memory {
-            Some(memory) => !CODEC.inline_bytes.is_exceeded_by(memory.bytes()),
-            None => !CODEC.unreserved_inline_bytes.is_exceeded_by(len(&value)),
-        };
-        let encode = move || match memory {
-            None => Self { bytes: encode(&value, Vec::new()).into(), pressure: None },
-            Some(mut memory) => {
-                // A growing buffer would be in memory twice. Unwritten capacity uses no resident memory.
-                let bytes = encode(&value, Vec::with_capacity(memory.bytes() / 5 * 3));
-                drop(value);
-                memory.shrink(bytes.len());
-                let pressure = Some(memory.pressure());
-                Self { bytes: Bytes::from_owner(Reserved { value: bytes, memory: Some(memory) }), pressure }
+    ) -> Result<Bytes> {
+        let len = len(&value);
+        let mut memory = memory.unwrap_or_else(|| self.memory().empty(MemoryKind::Responses));
+        // A growing buffer would be in memory twice. Unwritten capacity uses no resident memory.
+        let capacity = memory.bytes() / 5 * 3;
+        let encode = move || {
+            let mut bytes = encode(&value, Vec::with_capacity(capacity));
+            drop(value);
+            memory.shrink(bytes.len());
+            memory.force(bytes.len());
+            if memory.bytes() == 0 {
+                return bytes.into();
             }
+            bytes.shrink_to_fit();
+            Bytes::from_owner(Reserved { value: bytes, memory: Some(memory) })
         };
-        if is_inline {
+        if !CODEC.inline_bytes.is_exceeded_by(len) {
             return Ok(encode());
         }
         let encoded = Runtime::spawn_blocking(encode).await;
         encoded.map_err(|error| Error::Internal(format!("the response could not be encoded: {error}")))
     }
+
+    /// Waits for memory: see [`MemoryAccount::reserve_within`](super::memory::MemoryAccount::reserve_within).
+    pub(super) async fn reserve(&self, kind: MemoryKind, bytes: RangeInclusive<usize>) -> Result<Reservation> {
+        if let Some(memory) = self.memory().try_reserve(kind, *bytes.end()) {
+            return Ok(memory);
+        }
+        let _timer = self.timer(RequestPhase::Memory);
+        Ok(Box::pin(self.memory().reserve_within(kind, bytes)).await?)
+    }
 }
 
-impl AsRef<[u8]> for Reserved<Vec<u8>> {
+impl<T: AsRef<[u8]>> AsRef<[u8]> for Reserved<T> {
     fn as_ref(&self) -> &[u8] {
-        &self.value
+        self.value.as_ref()
     }
 }

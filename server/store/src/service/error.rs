@@ -4,6 +4,8 @@ use quorate::{MemberError, ReadError, Reason, WriteError};
 use quorate_kv::auth::{AuthAdminError, PermissionError};
 use quorate_kv::{KvError, Malformed};
 
+use super::memory::MemoryTimeout;
+
 /// The result of a service operation.
 pub(super) type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -28,14 +30,14 @@ pub(crate) enum Error {
     /// The service rejected the request.
     #[error(transparent)]
     Service(#[from] ServiceError),
-    /// The response to a read exceeds the memory pool for reads.
+    /// The response to a read exceeds the largest memory reservation.
     #[error(
         "the response exceeds {} MiB, the most that this node's memory limit allows; read in pages, or raise the \
          node's --memory-limit-mib",
         bytes_max >> 20
     )]
     ResponseTooLarge { bytes_max: usize },
-    /// The request exceeds the memory pool for decoding. Nothing changed.
+    /// The decoded request exceeds the largest memory reservation. Nothing changed.
     #[error(
         "request not applied: decoding it takes {} MiB, and this node's memory limit allows {} MiB; send fewer \
          operations at once, or raise the node's --memory-limit-mib",
@@ -157,6 +159,12 @@ impl Error {
 impl From<Malformed> for Error {
     fn from(error: Malformed) -> Self {
         Self::Internal(error.to_string())
+    }
+}
+
+impl From<MemoryTimeout> for Error {
+    fn from(MemoryTimeout: MemoryTimeout) -> Self {
+        Self::NotApplied(Reason::Overloaded)
     }
 }
 

@@ -4,10 +4,9 @@ use axum::http::{HeaderMap, Request, header};
 use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quorate::Bytes;
 
+use super::Credentials;
 use super::origin::ClientOrigin;
-use super::{Credentials, EncodedResponse};
 
 impl Credentials {
     /// etcd's clients send a token as `token`, or as `authorization` without a scheme.
@@ -32,13 +31,13 @@ impl ClientOrigin {
     }
 }
 
-impl EncodedResponse {
-    /// Builds the HTTP response from the encoded bytes.
-    pub(crate) fn respond(self, respond: impl FnOnce(Bytes) -> Response) -> Response {
-        let mut response = respond(self.bytes);
-        if let Some(pressure) = self.pressure {
-            response.extensions_mut().insert(pressure);
-        }
+/// An extension of a response whose messages hold their memory reservations until they are sent.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReservedBody;
+
+impl ReservedBody {
+    pub(crate) fn mark(mut response: Response) -> Response {
+        response.extensions_mut().insert(Self);
         response
     }
 }

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
-use quorate::{Bytes, Consistency, StateRef, Work};
+use quorate::{Bytes, Consistency, StateRef, View, Work};
 use quorate_kv::api::ResponseHeader;
 use quorate_kv::auth::Caller;
 use quorate_kv::{KvCommand, KvOutcome, Lease, Reserve};
 use rand::Rng;
 
-use super::kv::ScanConsumer;
 use super::memory::Reserved;
 use super::{Error, Executed, Idempotency, Result, Service};
 
@@ -73,10 +72,11 @@ impl Service {
 
     pub(crate) async fn time_to_live(&self, id: i64, with_keys: bool) -> Result<Reserved<LeaseDetails>> {
         let view = self.view(Consistency::Linearizable).await?;
-        let now = view.now();
-        let permissions = self.permissions(&view)?;
-        let header = self.header_of(&view)?;
-        let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
+        let store = self.clone();
+        let read = move |view: &View, state: &dyn StateRef, reserve: Reserve<'_>| {
+            let now = view.now();
+            let permissions = store.permissions(view)?;
+            let header = store.header_of(view)?;
             let mut keys = Vec::new();
             let mut bytes = 0;
             if with_keys {
@@ -91,15 +91,16 @@ impl Service {
             let lease = quorate_kv::lease(state, id).map(|lease| (lease, lease.expires.saturating_sub(now)));
             Ok(LeaseDetails { header, lease, keys })
         };
-        self.query_reserving(ScanConsumer::Request, Work::default(), &view, read).await
+        self.query_reserving(view.into(), Work::default(), read).await
     }
 
     /// Lists all leases. As in etcd, the caller needs read permission for the keys of all of them.
     pub(crate) async fn leases(&self) -> Result<Reserved<(ResponseHeader, Vec<i64>)>> {
         let view = self.view(Consistency::Linearizable).await?;
-        let permissions = self.permissions(&view)?;
-        let header = self.header_of(&view)?;
-        let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
+        let store = self.clone();
+        let read = move |view: &View, state: &dyn StateRef, reserve: Reserve<'_>| {
+            let permissions = store.permissions(view)?;
+            let header = store.header_of(view)?;
             let mut ids = Vec::new();
             let mut permitted = Ok(());
             quorate_kv::each_lease(state, 0, &mut |id| {
@@ -109,7 +110,7 @@ impl Service {
             });
             Ok(permitted.map(|()| (header, ids))?)
         };
-        self.query_reserving(ScanConsumer::Request, Work::default(), &view, read).await
+        self.query_reserving(view.into(), Work::default(), read).await
     }
 
     /// Lists the leases after an id (compared unsigned) whose keys the caller may read, and whether more follow.
@@ -130,6 +131,6 @@ impl Service {
             leases.truncate(limit);
             (leases, more)
         };
-        Ok(self.query(&view, read).await?)
+        self.query(&view, read).await
     }
 }

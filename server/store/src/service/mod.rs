@@ -43,7 +43,7 @@ pub use self::auth::{AuditEvent, Auditor, RootPassword};
 pub(crate) use self::auth::{Authz, Credentials, NewPassword, RootCheck, RootLockout};
 pub use self::cluster::EtcdSeal;
 pub(crate) use self::cluster::{MemberInfo, MemberTable, SnapshotPiece};
-pub(crate) use self::codec::{EncodedResponse, json_structure_bytes};
+pub(crate) use self::codec::json_structure_bytes;
 pub(crate) use self::diagnostics::{CLIENTS_WINDOW, RequestObserver, RequestPhase, WRITERS_MAX, WriteEffect};
 pub use self::diagnostics::{ClientRates, PhaseTime, RevisionWriter, SlowRequest, UnknownWriter};
 pub(crate) use self::diagnostics::{METRIC_SAMPLE_INTERVAL, MetricSample, SampleColumns};
@@ -51,6 +51,8 @@ pub(crate) use self::error::{Error, IdempotencyError, ServiceError};
 pub use self::health::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety};
 pub use self::host::VolumeSpace;
 pub(crate) use self::host::{CertValidity, HostInfo};
+#[cfg(feature = "api")]
+pub(crate) use self::http::ReservedBody;
 pub(crate) use self::idempotency::Idempotency;
 pub(crate) use self::kv::{HistoryStatus, RangeOutput};
 pub(crate) use self::lease::{LeaseDetails, LeaseSummary};
@@ -70,7 +72,7 @@ use self::diagnostics::{RevisionSamples, SampleRing};
 use self::error::Result;
 use self::kv::{PageCounts, ScanLimits};
 use self::limiter::WorkLimiter;
-use self::memory::{MemoryPool, MemoryShares};
+use self::memory::{MemoryAccount, MemoryPool};
 use self::renewals::RenewalQueue;
 use self::watch::WatchHub;
 use crate::tuning::SCAN;
@@ -93,8 +95,8 @@ pub(crate) struct SharedService {
     pinned_views: Arc<Semaphore>,
     etcd_snapshots: Arc<Semaphore>,
     cutover: CutoverState,
-    /// The memory pool for decoded requests.
-    decoding: MemoryPool,
+    /// The account of all callers that have no connection to this node's HTTP server.
+    local_memory: MemoryAccount,
     heavy_txns: WorkLimiter,
     renewals: RenewalQueue,
     observer: OnceLock<Arc<dyn RequestObserver>>,
@@ -128,19 +130,23 @@ impl Service {
     }
 
     pub(crate) fn with_options(node: Node, options: StoreOptions) -> Self {
-        let memory = MemoryShares::of(options.budgets.memory_bytes);
+        Self::with_memory(node, options, &MemoryPool::for_limit(options.budgets.memory_bytes))
+    }
+
+    /// For a node whose HTTP server shares the pool.
+    pub(crate) fn with_memory(node: Node, options: StoreOptions, memory: &MemoryPool) -> Self {
         let shared = SharedService {
             node,
             options,
             host: OnceLock::new(),
             auth: Authenticator::new(options.token_ttl),
-            hub: WatchHub::new(memory.watches),
-            scans: ScanLimits::new(memory.reads),
+            hub: WatchHub::new(memory),
+            scans: ScanLimits::new(),
             page_counts: PageCounts::default(),
             pinned_views: Arc::new(Semaphore::new(SCAN.pinned_views_max.get())),
             etcd_snapshots: Arc::new(Semaphore::new(ETCD_SNAPSHOTS_MAX)),
             cutover: CutoverState::new(),
-            decoding: MemoryPool::new(memory.decoding),
+            local_memory: memory.account(),
             heavy_txns: WorkLimiter::new(1),
             renewals: RenewalQueue::default(),
             observer: OnceLock::new(),
@@ -169,6 +175,11 @@ impl Service {
 
     pub(crate) fn node(&self) -> &Node {
         &self.node
+    }
+
+    /// The account from which the caller's requests reserve memory.
+    pub(crate) fn memory(&self) -> &MemoryAccount {
+        self.context.memory().unwrap_or(&self.local_memory)
     }
 
     /// The response header for `revision`.

@@ -70,7 +70,7 @@ impl Budgets {
         2 * self.short_scan().bytes as usize
     }
 
-    /// The work that a read may do without queueing behind long reads, and without reserving memory.
+    /// The work that a read may do without queueing behind long reads.
     pub(super) fn short_scan(self) -> Work {
         Work { rows: 32 * self.step.rows, bytes: 16 * self.step.bytes }
     }

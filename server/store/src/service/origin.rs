@@ -1,7 +1,9 @@
-//! The origin of a request, for authentication, rate limits and the audit log.
+//! The origin of a request, for authentication, admission control and the audit log.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
+
+use super::memory::MemoryAccount;
 
 /// An extension that the HTTP server adds for the router. It is absent if the router is called in another way.
 #[derive(Clone, Debug, Default)]
@@ -9,6 +11,8 @@ pub(crate) struct ClientOrigin {
     pub(crate) address: Option<IpAddr>,
     /// The common name of the client's certificate, if the listener has verified one.
     pub(crate) certificate_name: Option<Arc<str>>,
+    /// The account of the connection.
+    pub(crate) memory: Option<MemoryAccount>,
 }
 
 /// An extension of requests to a listener that serves only metrics and probes. They need no authentication.

@@ -11,11 +11,11 @@ use std::sync::atomic::Ordering;
 use openraft_rt::AsyncRuntime;
 use prost::Message as _;
 use quorate::inside::Runtime;
-use quorate::{Bytes, Consistency, Reason};
+use quorate::{Consistency, Reason};
 use quorate_core::probe;
 use quorate_kv::{IdempotentCommand, KvCommand, KvOutcome, KvResponse};
 
-use super::memory::Reserved;
+use super::memory::{MemoryKind, Reservation, Reserved, with_encoding};
 use super::uncancellable::uncancellable;
 use super::{Error, Idempotency, IdempotencyError, Result, Service};
 use crate::tuning::REJECTION;
@@ -68,13 +68,26 @@ impl Service {
         }
     }
 
-    /// Executes a command that takes much work or returns much data. A node proposes one of these at a time, so other
-    /// writes wait for few of them, and few of their responses are in memory without a reservation.
+    /// Executes a command whose response has about `response_bytes`, once the memory for that is reserved.
+    pub(super) async fn execute_reserving(
+        &self,
+        command: &KvCommand,
+        response_bytes: usize,
+        idempotency: &Idempotency,
+    ) -> Result<Reserved<Executed>> {
+        let memory = self.reserve_response(response_bytes).await?;
+        Ok(with_response_memory(self.execute(command, idempotency).await?, memory))
+    }
+
+    /// Executes a command that takes much work. A node proposes one at a time, so other writes wait for few of them.
     pub(super) async fn execute_heavy(
         &self,
         command: KvCommand,
+        response_bytes: usize,
         idempotency: &Idempotency,
     ) -> Result<Reserved<Executed>> {
+        // The holder of the permit must not wait for memory: all heavy writes would.
+        let memory = self.reserve_response(response_bytes).await?;
         let permit = Runtime::timeout(REJECTION.heavy_timeout.get(), self.heavy_txns.acquire()).await;
         REJECTION.heavy_timeout.record(permit.is_err());
         let permit = permit.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
@@ -82,29 +95,16 @@ impl Service {
         let idempotency = idempotency.clone();
         uncancellable(async move {
             let _permit = permit;
-            let value = store.execute(&command, &idempotency).await?;
-            let len = match &value.outcome {
-                KvOutcome::Txn(txn) => txn.encoded_len(),
-                KvOutcome::Put { prev_kv: Some(kv), .. } => kv.encoded_len(),
-                _ => 0,
-            };
-            let is_large = REJECTION.light_response_bytes.is_exceeded_by(len);
-            let memory = if is_large { store.reserve_response(len).await } else { None };
-            Ok(Reserved { value, memory })
+            Ok(with_response_memory(store.execute(&command, &idempotency).await?, memory))
         })
         .await
     }
 
-    /// Whether a write that returns the values of these keys is heavy, as far as this node knows.
-    pub(super) async fn has_large_values(&self, keys: &[Bytes]) -> bool {
-        if keys.is_empty() {
-            return false;
-        }
-        let bytes = self.node.read(Consistency::Stale).await.and_then(|view| {
-            view.query(|state| keys.iter().filter_map(|key| quorate_kv::value_len(state, key)).sum::<usize>())
-        });
-        // A node that cannot read rejects the write, too.
-        REJECTION.light_response_bytes.is_exceeded_by(bytes.unwrap_or(0))
+    /// The estimate may be that of a branch that does not run, so the write does not insist on more than the minimum.
+    async fn reserve_response(&self, estimated_bytes: usize) -> Result<Reservation> {
+        let bytes = with_encoding(estimated_bytes);
+        let minimum = self.memory().pool().size().minimum(MemoryKind::Responses);
+        self.reserve(MemoryKind::Responses, bytes.min(minimum)..=bytes).await
     }
 
     /// Enforces `--max-request-bytes`. The REST API has its own limit for a JSON document.
@@ -137,4 +137,16 @@ impl Service {
         }
         Ok(self.node.machine_version())
     }
+}
+
+/// Fits the reservation to the response, which exceeds its estimate if other writes have enlarged the values meanwhile.
+fn with_response_memory(value: Executed, mut memory: Reservation) -> Reserved<Executed> {
+    let len = match &value.outcome {
+        KvOutcome::Txn(txn) => txn.encoded_len(),
+        KvOutcome::Put { prev_kv: Some(kv), .. } => kv.encoded_len(),
+        _ => 0,
+    };
+    memory.force(with_encoding(len));
+    memory.shrink(with_encoding(len));
+    Reserved { value, memory: Some(memory) }
 }

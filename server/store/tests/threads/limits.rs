@@ -1,4 +1,4 @@
-//! The limits on concurrent work and on logins.
+//! The limits on concurrent work, on memory and on logins.
 
 #[path = "../../src/service/limiter.rs"]
 #[expect(dead_code, reason = "a knob has its default here")]
@@ -14,6 +14,7 @@ use futures_util::FutureExt;
 
 use self::limiter::WorkLimiter;
 use self::login_throttle::LoginThrottle;
+use crate::service::memory::{MemoryKind, MemoryPool};
 use crate::sync::AtomicUsize;
 use crate::{explore_schedules, join, one_of, spawn};
 
@@ -63,5 +64,28 @@ fn an_address_checks_one_password_at_a_time() {
             })
         }));
         assert!(throttle.is_free(address, "ann") && throttle.is_free(address, "bob"));
+    });
+}
+
+/// Even if a waiter gives up just when it is served.
+#[test]
+fn every_waiter_gets_its_memory_within_the_limit() {
+    const UNIT: usize = 1 << 20;
+    explore_schedules(|| {
+        let pool = MemoryPool::new(16 * UNIT);
+        let accounts = [pool.account(), pool.account()];
+        let holding = Arc::new(AtomicUsize::new(0));
+        join([false, true, false, false].map(|gives_up| {
+            let account = one_of(&accounts);
+            let holding = holding.clone();
+            spawn(async move {
+                let memory = account.reserve(MemoryKind::Responses, 4 * UNIT);
+                if let Some(_memory) = if gives_up { memory.now_or_never() } else { Some(memory.await) } {
+                    enter_and_leave(&holding, 2);
+                }
+            })
+        }));
+        let stats = pool.stats(MemoryKind::Responses);
+        assert_eq!((stats.used_bytes, stats.waiting), (0, 0));
     });
 }

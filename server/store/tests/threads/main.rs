@@ -20,7 +20,9 @@ mod service;
 mod tuning;
 mod watches;
 
-use library::{Bytes, Consistency, MemberError, MeteredState, ReadError, Reason, StateRef, Work, WriteError, inside};
+use library::{
+    Bytes, Consistency, MemberError, MeteredState, ReadError, Reason, StateRef, Timings, Work, WriteError, inside,
+};
 use node::View;
 use shuttle::rand::Rng;
 use shuttle::scheduler::{PctScheduler, RandomScheduler};

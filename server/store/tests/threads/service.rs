@@ -2,8 +2,8 @@
 
 #[path = "../../src/service/error.rs"]
 mod error;
-#[path = "../../src/service/memory/pool.rs"]
-mod memory;
+#[path = "../../src/service/memory/pool/mod.rs"]
+pub(crate) mod memory;
 #[path = "../../src/service/options.rs"]
 mod options;
 #[path = "../../src/service/origin.rs"]
@@ -11,22 +11,16 @@ pub(crate) mod origin;
 #[path = "../../src/service/watch/mod.rs"]
 pub(crate) mod watch;
 
-mod kv {
-    pub(crate) enum ScanConsumer {
-        Stream,
-    }
-}
-
 use std::sync::Arc;
 
-use library::{Consistency, ReadError, StateRef, Work};
+use library::{Consistency, StateRef, Work};
 use quorate_kv::Reserve;
 use quorate_kv::api::ResponseHeader;
 use quorate_kv::auth::{Caller, PermissionError, Permissions};
 
 use self::error::Result;
 pub(crate) use self::error::{Error, ServiceError};
-use self::memory::Reserved;
+use self::memory::{MemoryAccount, MemoryPool, Reserved};
 use self::options::{Budgets, StoreOptions};
 use self::watch::WatchHub;
 use crate::node::{Node, View};
@@ -35,20 +29,26 @@ use crate::node::{Node, View};
 pub(crate) struct Service {
     node: Arc<Node>,
     hub: Arc<WatchHub>,
+    memory: MemoryAccount,
     options: StoreOptions,
     caller: Caller,
 }
 
 impl Service {
-    pub(crate) fn new(view: View, caller: Caller, step_rows: u64, watches_bytes: usize) -> Self {
+    pub(crate) fn new(view: View, caller: Caller, step_rows: u64, pool_bytes: usize) -> Self {
         let budgets = Budgets { step: Work { rows: step_rows, bytes: 1 << 20 }, ..Budgets::default() };
         let node = Arc::new(Node::new(view));
-        let hub = Arc::new(WatchHub::new(watches_bytes));
-        Self { node, hub, options: StoreOptions { budgets, ..StoreOptions::default() }, caller }
+        let pool = MemoryPool::new(pool_bytes);
+        let hub = Arc::new(WatchHub::new(&pool));
+        Self { node, hub, memory: pool.account(), options: StoreOptions { budgets, ..StoreOptions::default() }, caller }
     }
 
     pub(crate) fn node(&self) -> &Node {
         &self.node
+    }
+
+    fn memory(&self) -> &MemoryAccount {
+        &self.memory
     }
 
     fn options(&self) -> &StoreOptions {
@@ -83,17 +83,16 @@ impl Service {
         Ok(check(self.permissions(view)?)?)
     }
 
-    async fn query<T>(&self, view: &View, read: impl Fn(&dyn StateRef) -> T) -> Result<T, ReadError> {
-        view.query(read)
+    async fn query<T>(&self, view: &View, read: impl Fn(&dyn StateRef) -> T) -> Result<T> {
+        Ok(view.query(read)?)
     }
 
     async fn query_reserving<T>(
         &self,
-        _: kv::ScanConsumer,
+        view: View,
         _: Work,
-        view: &View,
-        read: impl Fn(&dyn StateRef, Reserve<'_>) -> Result<T>,
+        read: impl Fn(&View, &dyn StateRef, Reserve<'_>) -> Result<T>,
     ) -> Result<Reserved<T>> {
-        view.query(|state| read(state, &mut |_| true))?.map(Reserved::from)
+        view.query(|state| read(&view, state, &mut |_| true))?.map(Reserved::from)
     }
 }

@@ -58,7 +58,7 @@ fn explore(steps: &[Step]) {
     explore_schedules(move || {
         // The small budgets split revisions, evict events from the cache, and merge runs.
         let step_rows = one_of(&[1, 4, 512]);
-        let memory_bytes = one_of(&[4 << 10, 1 << 20]);
+        let memory_bytes = one_of(&[40 << 10, 10 << 20]);
         let store = Service::new(history.start.clone(), History::caller(), step_rows, memory_bytes);
         let clients = [one_of(&[false, true]), false].map(|leaves_early| {
             let store = store.clone();

@@ -91,8 +91,8 @@ pub(super) fn may_reject(run: &Run<'_>, call: &Call) -> bool {
     let in_some_state = |holds: &dyn Fn(&State) -> bool| {
         run.timeline.steps[run.timeline.window(call)].iter().any(|step| holds(&step.state))
     };
-    // The shares of the memory limit, from the manual.
-    let unit_bytes = (node.memory_bytes - (node.memory_bytes / 8 * 3).min(384 << 20)) / 80;
+    // The largest reservation, from the manual.
+    let reservation_bytes_max = (node.memory_bytes - (node.memory_bytes / 8 * 3).min(384 << 20)) / 16 * 6;
     match rejection {
         Rejection::TooLarge if matches!(request, KvRequest::Txn(_)) => {
             exceeds_size(request, &node, true) || in_some_state(&|state| state.may_read_too_much(&txn))
@@ -107,10 +107,12 @@ pub(super) fn may_reject(run: &Run<'_>, call: &Call) -> bool {
             in_some_state(&|state| may_exceed_budget(state, &txn))
         }
         Rejection::TooMuchWork => in_some_state(&|state| may_exceed_read_budget(state, &txn)),
-        Rejection::ResponseTooLarge => in_some_state(&|state| state.response_bytes(&txn) >= 30 * unit_bytes / 5 * 2),
+        Rejection::ResponseTooLarge => {
+            in_some_state(&|state| state.response_bytes(&txn) >= reservation_bytes_max / 5 * 2)
+        }
         Rejection::RequestTooComplex => {
             let part_bytes = if call.protocol == Protocol::Grpc { DECODED_PART_BYTES } else { DECODED_JSON_PART_BYTES };
-            parts(&txn, 1) * part_bytes + 3 * payload_bytes(&txn) > 4 * unit_bytes
+            parts(&txn, 1) * part_bytes + 3 * payload_bytes(&txn) > reservation_bytes_max
         }
         _ => false,
     }

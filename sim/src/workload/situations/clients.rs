@@ -9,7 +9,7 @@ use crate::workload::features::Feature::{
 
 /// Reads of all bulk data compete for memory and threads. The first burst loads the data.
 pub(super) fn concurrent_large_reads(it: &mut Situation) {
-    it.knob("rejection.read_memory_timeout", 1, 20);
+    it.knob("rejection.memory_timeout", 1, 20);
     // As in every run with bulk data.
     it.plan.knobs.remove("apply.sweep_keys_max");
     it.knob("scan.short_threads_max", 1, 2);

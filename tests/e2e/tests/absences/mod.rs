@@ -65,8 +65,14 @@ const RULES: &[Rule] = &[
     Rule {
         needles: &["tokio::"],
         within: SIMULATED,
-        // The last path selects the platform of `Node::start`.
-        except: &["io/src/runtime", "io/src/tokio", "io/src/node/on_tokio.rs"],
+        // `on_tokio.rs` selects the platform of `Node::start`. A burst uses only tokio's I/O traits, which `h2` needs.
+        except: &[
+            "io/src/runtime",
+            "io/src/tokio",
+            "io/src/node/on_tokio.rs",
+            "sim/src/workload/bursts/rest.rs",
+            "sim/src/workload/bursts/stream.rs",
+        ],
         allowed_in_tests: true,
         why: "go through the Runtime and Net seams: tokio's scheduler, clock, channels and sockets are not simulated",
     },

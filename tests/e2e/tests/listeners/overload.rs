@@ -40,10 +40,10 @@ impl Fixture {
 
     fn new(test: &str, has_tls: bool) -> Self {
         let (mut cluster, tls) = if has_tls {
-            let TlsNode { cluster, authority, .. } = TlsNode::start(test, &[]);
+            let TlsNode { cluster, authority, .. } = TlsNode::start(test, &["--memory-limit-mib", "1024"]);
             (cluster, Some(config(&authority.pem(), None)))
         } else {
-            (Cluster::started(test, 1), None)
+            (Cluster::with_memory_limit(test, 1024), None)
         };
         let before_mib = cluster.nodes[0].process().peak_mib();
         Self { port: cluster.nodes[0].api_port, cluster, tls, before_mib }
@@ -114,6 +114,7 @@ fn baseline_without_load() {
 #[test]
 fn one_ip_exhausts_neither_memory_nor_connections() {
     let mut cluster = Cluster::new("overload-small", 1);
+    cluster.flags = vec!["--memory-limit-mib".to_owned(), "256".to_owned()];
     // This yields a limit of 150 connections.
     cluster.start_with_fd_limit(0, 600);
     cluster.nodes[0].wait_ready();
@@ -122,13 +123,15 @@ fn one_ip_exhausts_neither_memory_nor_connections() {
     let mut modest: Vec<_> = (0..20).map(|_| fixture.connect(GOOD)).collect();
     let value = document(MIB);
     let upload = [upload_head(MIB), vec![b'1']].concat();
-    let mut uploads = fixture.flood(60, &upload);
-    eventually("the flood has exhausted its memory budget", DEADLINE, || {
-        uploads.extend(fixture.flood(5, &upload));
-        let response = send(&mut fixture.connect(FLOOD), "PUT", "/kv/a", Some(&value)).expect("a response");
-        if response.problem().as_deref() == Some("overloaded") { Ok(()) } else { Err(response.text().to_owned()) }
+    let _uploads = fixture.flood(25, &upload);
+    let waiting = || fixture.cluster.nodes[0].waiting_for_memory("requests");
+    eventually("the flood has exhausted the memory for requests", DEADLINE, || {
+        if waiting() > 0 { Ok(()) } else { Err("nobody waits".to_owned()) }
     });
-    assert_eq!(send(&mut fixture.connect(GOOD), "PUT", "/kv/a", Some(&value)).expect("a response").status, 200);
+    // The smaller write overtakes the queue. The other waits until stalled uploads are evicted.
+    for (host, value) in [(GOOD, &document(100 << 10)), (FLOOD, &value)] {
+        assert_eq!(send(&mut fixture.connect(host), "PUT", "/kv/a", Some(value)).expect("a response").status, 200);
+    }
     let _flood = fixture.flood(400, &upload);
     modest.push(fixture.connect(GOOD));
     for client in &mut modest {

@@ -22,7 +22,7 @@ pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
         .unary("Unlock", &["lock/unlock"], Authz::Permission, |store, UnlockRequest { key }| async move {
             let request = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
             let deleted = store.delete_range(request, Idempotency::NONE).await?;
-            Ok(HeaderOnly { header: deleted.header })
+            Ok(HeaderOnly { header: deleted.value.header })
         })
         .service("v3electionpb.Election")
         .unary("Campaign", &["election/campaign"], Authz::Permission, |store, request| async move {

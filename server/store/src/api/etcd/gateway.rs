@@ -16,6 +16,7 @@ use tonic::{Code, Status};
 use super::method::{
     CallHead, EncodedRequest, GrpcMethod, MessageStream, MethodHandler, STREAMED_BYTES_MAX, UnaryResponse, WireFormat,
 };
+use crate::service::ReservedBody;
 use crate::service::origin::ClientOrigin;
 
 pub(super) async fn serve(method: Arc<GrpcMethod>, request: Request) -> Response {
@@ -48,7 +49,7 @@ async fn handle(method: &GrpcMethod, request: Request) -> Result<Response, Statu
                 Ok(first)
             };
             match call(head, Box::pin(request)).await? {
-                UnaryResponse::Whole(payload) => Ok(payload.respond(|text| json(StatusCode::OK, text.into()))),
+                UnaryResponse::Whole(text) => Ok(ReservedBody::mark(json(StatusCode::OK, text.into()))),
                 UnaryResponse::Chunked(..) => Err(Status::internal("a response in parts cannot be JSON")),
             }
         }
@@ -62,7 +63,8 @@ async fn handle(method: &GrpcMethod, request: Request) -> Result<Response, Statu
             let others = stream::try_unfold(requests, |mut requests| async move {
                 Ok(requests.next().await?.map(|request| (request, requests)))
             });
-            Ok(json(StatusCode::OK, lines((accepted.serve)(stream::iter([Ok(first)]).chain(others).boxed()))))
+            let responses = (accepted.serve)(stream::iter([Ok(first)]).chain(others).boxed());
+            Ok(ReservedBody::mark(json(StatusCode::OK, lines(responses))))
         }
     }
 }

@@ -52,7 +52,7 @@ impl GrpcRequests {
             }
         };
         check_size("message", len, self.bytes_max)?;
-        // The HTTP layer has charged this length. Growing by doubling would copy the message and overshoot.
+        // The HTTP layer has reserved this length. Growing by doubling would copy the message and overshoot.
         self.buffer.reserve(len.saturating_sub(self.buffer.len()));
         if !self.fill(len).await? {
             return Err(truncated());

@@ -15,8 +15,8 @@ impl From<RangeOutput> for UnaryOutput {
     fn from(output: RangeOutput) -> Self {
         match output {
             RangeOutput::Whole(response) => response.into(),
-            RangeOutput::Chunked { head, chunks_bytes, chunks, demand } => {
-                Self::Encoded(UnaryResponse::chunked(&head, chunks_bytes, chunks, demand))
+            RangeOutput::Chunked { head, chunks_bytes, chunks } => {
+                Self::Encoded(UnaryResponse::chunked(&head, chunks_bytes, chunks))
             }
         }
     }
@@ -47,9 +47,10 @@ pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
         })
         .unary("Put", &["kv/put"], Authz::Permission, |store, request: PutRequest| async move {
             store.record_key(&request.key);
-            let Executed { revision, outcome, .. } = store.put(PutCommand::from(request), Idempotency::NONE).await?;
+            let Reserved { value: Executed { revision, outcome, .. }, memory } =
+                store.put(PutCommand::from(request), Idempotency::NONE).await?;
             let KvOutcome::Put { prev_kv, .. } = outcome else { return Err(Error::unexpected_response()) };
-            Ok(PutResponse { header: Some(store.header(revision)), prev_kv })
+            Ok(Reserved { value: PutResponse { header: Some(store.header(revision)), prev_kv }, memory })
         })
         .unary("DeleteRange", &["kv/deleterange"], Authz::Permission, |store, request| async move {
             store.delete_range(request, Idempotency::NONE).await

@@ -14,9 +14,9 @@ use tonic::Status;
 
 use super::framing::PREFIX_BYTES;
 use super::gzip;
-use crate::service::memory::{PoolPressure, Reserved};
+use crate::service::memory::Reserved;
 use crate::service::origin::ClientOrigin;
-use crate::service::{Credentials, EncodedResponse, Error, ServiceError, json_structure_bytes};
+use crate::service::{Credentials, Error, Service, ServiceError, json_structure_bytes};
 
 const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 const GATEWAY_HAS_LEADER: HeaderName = HeaderName::from_static("grpc-metadata-hasleader");
@@ -97,10 +97,9 @@ pub(super) enum WireFormat {
 }
 
 impl WireFormat {
-    pub(super) async fn encode(self, response: BoxMessage) -> Result<EncodedResponse, Status> {
-        let payload =
-            EncodedResponse::encode(response, |it| it.protobuf_len(), move |it, out| self.append(&**it, out)).await?;
-        if self.is_protobuf() && u32::try_from(payload.bytes.len()).is_err() { Err(too_large()) } else { Ok(payload) }
+    pub(super) async fn encode(self, store: &Service, response: BoxMessage) -> Result<Bytes, Status> {
+        let bytes = store.encode(response, |it| it.protobuf_len(), move |it, out| self.append(&**it, out)).await?;
+        if self.is_protobuf() && u32::try_from(bytes.len()).is_err() { Err(too_large()) } else { Ok(bytes) }
     }
 
     fn is_protobuf(self) -> bool {
@@ -129,9 +128,9 @@ fn too_large() -> Status {
 
 /// The encoded response of a unary method.
 pub(super) enum UnaryResponse {
-    Whole(EncodedResponse),
+    Whole(Bytes),
     /// Protobuf only. If a chunk fails, the call ends with that status in the middle of the message.
-    Chunked(MessageStream<Bytes>, PoolPressure),
+    Chunked(MessageStream<Bytes>),
 }
 
 impl UnaryResponse {
@@ -140,11 +139,10 @@ impl UnaryResponse {
         head: &impl Message,
         parts_bytes: u64,
         parts: BoxStream<'static, Result<Bytes, Error>>,
-        demand: PoolPressure,
     ) -> Result<Self, Status> {
         let len = u32::try_from(head.encoded_len() as u64 + parts_bytes).map_err(|_| too_large())?;
         let first = Bytes::from([&[0][..], &len.to_be_bytes(), &head.encode_to_vec()].concat());
-        Ok(Self::Chunked(stream::iter([Ok(first)]).chain(parts.err_into()).boxed(), demand))
+        Ok(Self::Chunked(stream::iter([Ok(first)]).chain(parts.err_into()).boxed()))
     }
 }
 

@@ -40,6 +40,7 @@ use quorate::inside::Platform;
 
 pub(crate) use self::protobuf::GrpcMethods;
 use self::routes::GrpcRoutes;
+pub(crate) use self::routes::message_bytes_max;
 pub(crate) use self::status::panicked;
 use crate::service::Service;
 use crate::util::version::ETCD_VERSION;

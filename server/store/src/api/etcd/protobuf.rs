@@ -23,6 +23,7 @@ use super::grpc_requests::GrpcRequests;
 use super::method::{
     CallHead, GrpcMethod, MessageStream, MethodHandler, STREAMED_BYTES_MAX, UnaryResponse, WireFormat,
 };
+use crate::service::ReservedBody;
 use crate::service::origin::ClientOrigin;
 use crate::tuning::CODEC;
 
@@ -61,12 +62,8 @@ async fn call(method: &GrpcMethod, head: Result<CallHead, Status>, body: Body) -
     let mut response = match &method.handler {
         MethodHandler::Unary(call) => {
             match call(head, Box::pin(GrpcRequests::new(body, format, method.bytes_max).only())).await? {
-                UnaryResponse::Whole(payload) => payload.respond(|only| respond(Some(only), None)),
-                UnaryResponse::Chunked(parts, demand) => {
-                    let mut response = respond(None, Some(parts));
-                    response.extensions_mut().insert(demand);
-                    response
-                }
+                UnaryResponse::Whole(only) => respond(Some(only), None),
+                UnaryResponse::Chunked(parts) => respond(None, Some(parts)),
             }
         }
         MethodHandler::Streaming(call) => {
@@ -104,7 +101,7 @@ fn format_of(head: &Parts) -> Result<WireFormat, Status> {
 fn respond(unbatched: Option<Bytes>, messages: Option<MessageStream<Bytes>>) -> Response {
     let mut response = Response::new(Body::new(GrpcBody { unbatched, messages, end: Some(Ok(())) }));
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-    response
+    ReservedBody::mark(response)
 }
 
 /// The body of a response: messages, then the status as trailers.
@@ -130,10 +127,7 @@ impl HttpBody for GrpcBody {
         {
             match next {
                 // The message keeps its memory reservation until it is sent.
-                Some(Ok(long)) if CODEC.grpc_unbatched_bytes.is_reached_by(long.len()) => this.unbatched = Some(long),
-                Some(Ok(first)) if batch.is_empty() && CODEC.grpc_batch_bytes.is_reached_by(first.len()) => {
-                    this.unbatched = Some(first)
-                }
+                Some(Ok(long)) if CODEC.grpc_batch_bytes.is_reached_by(long.len()) => this.unbatched = Some(long),
                 Some(Ok(short)) => batch.extend_from_slice(&short),
                 Some(Err(status)) => {
                     this.messages = None;

@@ -22,7 +22,7 @@ use super::status::{no_leader, panicked};
 use super::{gateway, protobuf};
 use crate::service::memory::Reserved;
 use crate::service::origin::ClientOrigin;
-use crate::service::{Authz, Error, RequestPhase, RootCheck, Service};
+use crate::service::{Authz, Error, RequestPhase, RootCheck, Service, StoreOptions};
 use crate::tuning::REJECTION;
 
 /// Requires the role root, which the service checks in the state that it reads or changes.
@@ -47,6 +47,11 @@ const LEARNER_METHODS: [&str; 7] = [
 /// The method whose stream opens for any caller. As in etcd, it rejects the single requests of a caller that is not
 /// authenticated: clients authenticate again only after such a response.
 const WATCH_METHOD: &str = "etcdserverpb.Watch/Watch";
+
+/// The size limit of a request in any encoding. base64 encodes three bytes as four.
+pub(crate) fn message_bytes_max(options: &StoreOptions) -> usize {
+    (options.request_bytes_max.saturating_add(OVERHEAD_BYTES) / 3).saturating_mul(4)
+}
 
 /// A router builder. Each method has a `name` in the current service, gateway `paths` below `/v3/`, and the `authz`
 /// that it requires.
@@ -192,12 +197,12 @@ impl UnaryMethod {
         let _memory = memory.filter(|_| self.is_txn);
         let entry =
             self.interceptor.is_audited().then(|| store.start_audit(&self.interceptor.name, &call.request_text()));
-        let output = call.run(store, format).await;
+        let output = call.run(store.clone(), format).await;
         if let Some(entry) = entry {
             entry.finish(output.as_ref().err().map(ToString::to_string));
         }
         match output.map_err(|error| metadata.status(error))? {
-            UnaryOutput::Message(response) => format.encode(response).await.map(UnaryResponse::Whole),
+            UnaryOutput::Message(response) => format.encode(&store, response).await.map(UnaryResponse::Whole),
             UnaryOutput::Encoded(response) => response,
         }
     }
@@ -215,7 +220,11 @@ impl StreamingMethod {
         if self.interceptor.is_audited() {
             store.start_audit(&self.interceptor.name, "").finish(None);
         }
-        let encode = move |response| async move { Ok(format.encode(response).await?.bytes) };
+        let encoder = store.clone();
+        let encode = move |response| {
+            let store = encoder.clone();
+            async move { format.encode(&store, response).await }
+        };
         let serve = move |requests: MessageStream<EncodedRequest>| {
             let responses = AssertUnwindSafe((self.handler)(store, metadata, requests).and_then(encode));
             responses.catch_unwind().map(|response| response.unwrap_or_else(|_| Err(panicked()))).boxed()

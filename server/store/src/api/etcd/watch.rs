@@ -137,6 +137,7 @@ impl WatchSession {
                     for part in parts {
                         self.send(part);
                     }
+                    self.ready.back_mut().expect("there is a fragment").memory = response.memory;
                 } else {
                     self.ready.push_back(response)
                 }

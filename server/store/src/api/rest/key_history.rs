@@ -3,13 +3,14 @@
 use axum::extract::State;
 use axum::http::Uri;
 use quorate_core::StateRef;
-use quorate_kv::{self as kv, KeyRange, Versions};
+use quorate_kv::{self as kv, KeyRange, Reserve, Versions};
 use serde::Serialize;
 
 use super::api::{RestApi, RestResult};
 use super::item::{self, KvJson};
 use super::query::QueryParams;
-use super::response::{json, with_read_headers};
+use super::response::{document, holding, with_read_headers, write_json};
+use crate::service::memory::Reserved;
 use crate::util::percent;
 
 #[derive(Serialize)]
@@ -36,16 +37,18 @@ pub(crate) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
     let before = query.revision("before")?;
     let limits = (query.limit(&api.limits)?, api.limits.page_bytes_max);
     let range = KeyRange::Key(key.clone());
-    let read = move |state: &dyn StateRef| {
+    let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
         let up_to = before.map(|before| (before - 1).min(kv::revision(state)));
-        Ok((kv::compacted(state), kv::versions(state, &key, up_to, limits)?))
+        Ok((kv::compacted(state), kv::versions_within(state, &key, up_to, limits, reserve)?))
     };
-    let (revision, (begins, Versions { changes, more })) = api.store.read_history(consistency, &range, read).await?;
+    let Reserved { value: (revision, (begins, Versions { changes, more })), memory } =
+        api.store.read_history(consistency, &range, read).await?;
     let next = changes.last().filter(|_| more).map(|last| last.mod_revision);
     let changes = changes.iter().map(|kv| match kv.version {
         0 => KeyChangeJson::Delete { key: percent::encode(&kv.key), mod_revision: kv.mod_revision },
         _ => KeyChangeJson::Put(KvJson::of(kv)),
     });
-    let response = json(&KeyHistoryJson { revision, begins, changes: changes.collect(), next });
-    Ok(with_read_headers(response, consistency, revision))
+    let mut body = Vec::new();
+    write_json(&mut body, &KeyHistoryJson { revision, begins, changes: changes.collect(), next });
+    Ok(with_read_headers(holding(memory, body.into(), document), consistency, revision))
 }

@@ -14,21 +14,22 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use quorate::Consistency;
+use quorate::{Consistency, StateRef};
 use quorate_core::ClusterId;
 use quorate_kv::api::{DeleteRangeRequest, KeyValue, PutRequest};
-use quorate_kv::{self as kv, Condition, Document, KeyRange, KvCommand, KvOutcome, PutCommand, StoredValue};
+use quorate_kv::{self as kv, Condition, Document, KeyRange, KvCommand, KvOutcome, PutCommand, Reserve, StoredValue};
 use serde::{Deserialize, Serialize};
 
 use super::api::{RestApi, RestResult};
 use super::body::{check_whole, is_raw, read_body};
 use super::leases::lease_problem;
 use super::query::QueryParams;
-use super::response::{document, json, set_header, with_read_headers};
+use super::response::{document, holding, json, set_header, with_read_headers};
 use super::write::RestWrite;
 use super::{item, precondition, store};
 use crate::api::etag;
 use crate::api::problem::{Problem, ProblemType};
+use crate::service::memory::Reserved;
 use crate::service::{Error, Executed};
 use crate::util::percent;
 
@@ -72,16 +73,16 @@ pub(crate) async fn get(State(api): State<RestApi>, request: Request) -> RestRes
     let if_none_match = precondition::if_none_match(headers, cluster)?;
     drop(request);
     let range = KeyRange::Key(key.clone());
-    let (revision, found) = match at {
+    let Reserved { value: (revision, found), memory } = match at {
         None => {
             let view = api.store.read_keys(consistency, &range).await?;
-            let (revision, found) = store::query(&view, |state| (kv::revision(state), kv::stored(state, &key, None)))?;
-            (revision, found?)
+            store::query(&view, |_| ())?;
+            api.store.get_stored(view, &key).await?
         }
         Some(revision) => {
             let key = key.clone();
-            let read = api.store.read_history(consistency, &range, move |state| kv::stored(state, &key, at));
-            (revision, Box::pin(read).await?.1)
+            let read = move |state: &dyn StateRef, reserve: Reserve<'_>| kv::stored_within(state, &key, at, reserve);
+            Box::pin(api.store.read_history(consistency, &range, read)).await?.map(|(_, found)| (revision, found))
         }
     };
     let Some(StoredValue { kv, is_document }) = found else {
@@ -96,11 +97,11 @@ pub(crate) async fn get(State(api): State<RestApi>, request: Request) -> RestRes
     } else if fails(if_none_match) {
         StatusCode::NOT_MODIFIED.into_response()
     } else if is_document || Document::parse(&value).is_ok() {
-        document(value)
+        holding(memory, value, document)
     } else {
         // A browser must never render a value as a page.
-        ([(header::CONTENT_TYPE, "application/octet-stream"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")], value)
-            .into_response()
+        let headers = [(header::CONTENT_TYPE, "application/octet-stream"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
+        holding(memory, value, |value| (headers, value).into_response())
     };
     let mut response = with_read_headers(response, consistency, revision);
     response.headers_mut().insert(header::ETAG, etag::of(mod_revision, cluster));
@@ -156,7 +157,7 @@ async fn put_value(api: &RestApi, mut put: PutCommand, is_raw: bool, write: &Res
     }
     let named = put.request.lease;
     let Executed { revision, outcome, lease } =
-        api.store.put(put, &write.idempotency).await.map_err(|error| lease_problem(named, error))?;
+        api.store.put(put, &write.idempotency).await.map_err(|error| lease_problem(named, error))?.value;
     let KvOutcome::Put { create_revision, version, .. } = outcome else {
         return Err(outcome_problem(revision, outcome, api.store.node().cluster_id()));
     };
@@ -199,7 +200,7 @@ async fn delete_prefix(api: &RestApi, write: &RestWrite) -> RestResult {
     }
     let (key, range_end) = item::prefix_bounds(&prefix);
     let done =
-        api.store.delete_range(DeleteRangeRequest { key, range_end, prev_kv: false }, &write.idempotency).await?;
+        api.store.delete_range(DeleteRangeRequest { key, range_end, prev_kv: false }, &write.idempotency).await?.value;
     let revision = done.header.unwrap_or_default().revision.unsigned_abs();
     Ok(json(&DeleteJson { count: Some(done.deleted.unsigned_abs()), revision, deleted: None }))
 }

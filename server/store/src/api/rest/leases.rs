@@ -74,7 +74,7 @@ pub(crate) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
         let id = lease_text(id);
         write_json(out, &LeaseJson { id, keys: &found.keys, remaining: remaining.as_secs(), ttl: lease.ttl_s });
     };
-    Ok(rendered(found, |found| found.keys.iter().map(|key| key.len() + 3).sum(), render).await?)
+    Ok(rendered(&api.store, found, |found| found.keys.iter().map(|key| key.len() + 3).sum(), render).await?)
 }
 
 pub(crate) async fn renew(State(api): State<RestApi>, request: Request) -> RestResult {

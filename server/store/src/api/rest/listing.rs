@@ -15,9 +15,10 @@ use quorate_kv::{ListPage, Listing};
 use super::api::{RestApi, RestResult};
 use super::item::{self, KvJson};
 use super::query::QueryParams;
-use super::response::{document, with_read_headers, write_json};
+use super::response::{document, holding, with_read_headers, write_json};
 use super::store;
 use crate::api::problem::Problem;
+use crate::service::memory::Reserved;
 use crate::service::{Error, Service};
 use crate::tuning::SCAN;
 use crate::util::percent;
@@ -34,12 +35,14 @@ pub(crate) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
     }
     listing.items_max = query.limit(&api.limits).map_err(|problem| problem.or_value("all"))?;
     listing.bytes_max = api.limits.page_bytes_max;
-    let (revision, page) = if is_pinned {
+    let Reserved { value: (revision, page), memory } = if is_pinned {
         pinned(&api.store, &listing, consistency).await?
     } else {
         unpinned(&api.store, &listing, consistency).await?
     };
-    Ok(with_read_headers(document(render(&listing, revision, &page, is_pinned)), consistency, revision))
+    let body = render(&listing, revision, &page, is_pinned);
+    drop(page);
+    Ok(with_read_headers(holding(memory, body.into(), document), consistency, revision))
 }
 
 /// Parses everything except the limits. Also returns whether the listing is pinned.
@@ -66,34 +69,41 @@ fn parse_listing(query: &QueryParams) -> RestResult<(Listing, bool)> {
 }
 
 /// A page and its revision, from a store that may have no history.
-async fn unpinned(store: &Service, listing: &Listing, read: Consistency) -> RestResult<(u64, ListPage)> {
-    let view = store.read_keys(read, &item::prefix_range(&listing.prefix)).await?;
+async fn unpinned(store: &Service, listing: &Listing, read: Consistency) -> RestResult<Reserved<(u64, ListPage)>> {
+    let range = item::prefix_range(&listing.prefix);
+    let view = store.read_keys(read, &range).await?;
     store::query(&view, |_| ())?;
     let copy = listing.clone();
-    Ok(store.scan(&view, move |state| copy.page(state)).await?)
+    Ok(store.scan(view, &range, move |state, reserve| copy.page_within(state, reserve)).await?)
 }
 
 /// A page and its revision, at which further pages can be read.
-async fn pinned(store: &Service, listing: &Listing, read: Consistency) -> RestResult<(u64, ListPage)> {
+async fn pinned(store: &Service, listing: &Listing, read: Consistency) -> RestResult<Reserved<(u64, ListPage)>> {
     let copy = listing.clone();
     let range = item::prefix_range(&listing.prefix);
-    let (current, page) = store.read_history(read, &range, move |state| copy.page(state)).await?;
-    Ok((listing.revision.unwrap_or(current), page))
+    let found = store.read_history(read, &range, move |state, reserve| copy.page_within(state, reserve)).await?;
+    Ok(found.map(|(current, page)| (listing.revision.unwrap_or(current), page)))
 }
 
 /// All keys at one revision. An error closes the connection and leaves the client with incomplete JSON.
 async fn list_all(store: Service, listing: Listing, read: Consistency, is_pinned: bool) -> RestResult {
-    let (revision, page) = match if is_pinned { None } else { Some(unpinned(&store, &listing, read).await?) } {
+    let first = if is_pinned {
+        pinned(&store, &listing, read).await?
+    } else {
+        let first = unpinned(&store, &listing, read).await?;
         // A listing that fits into one chunk needs no history.
-        Some((revision, page)) if page.next.is_none() => (revision, page),
-        // These are current values, which the `CORRUPT` alarm does not hide.
-        Some(_) => {
+        if first.value.1.next.is_none() {
+            first
+        } else {
+            drop(first);
             let copy = listing.clone();
             let range = item::prefix_range(&listing.prefix);
-            store.scan_keys(read, &range, move |state| copy.page(state)).await?
+            // These are current values, which the `CORRUPT` alarm does not hide.
+            store.scan_keys(read, &range, move |state, reserve| copy.page_within(state, reserve)).await?
         }
-        None => pinned(&store, &listing, read).await?,
     };
+    // The HTTP server reserves the memory of each chunk from here on.
+    let (revision, page) = first.value;
     if !SCAN.listing_chunk_bytes.record(page.next.is_some()) {
         return Ok(with_read_headers(document(render(&listing, revision, &page, false)), read, revision));
     }
@@ -130,7 +140,7 @@ impl ListingStream {
         while self.section.is_some() {
             let page =
                 self.store.continue_listing(&item::prefix_range(&self.listing.prefix), self.listing.clone()).await?;
-            let chunk = self.render(Vec::new(), &page);
+            let chunk = self.render(Vec::new(), &page.value);
             if !chunk.is_empty() {
                 return Ok(Some((chunk, self)));
             }

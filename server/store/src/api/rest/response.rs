@@ -3,11 +3,11 @@
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
-use quorate::Consistency;
+use quorate::{Bytes, Consistency};
 use serde::Serialize;
 
-use crate::service::memory::Reserved;
-use crate::service::{EncodedResponse, Error};
+use crate::service::memory::{Reservation, Reserved};
+use crate::service::{Error, ReservedBody, Service};
 
 /// Forbids caching: any write may change the response.
 pub(crate) fn uncached(mut response: Response) -> Response {
@@ -29,6 +29,7 @@ pub(crate) fn sorted_json(body: &impl Serialize) -> Response {
 
 /// A 200 response with a JSON body that may be large: `write` renders about `len` bytes.
 pub(crate) async fn rendered<T: Send + 'static>(
+    store: &Service,
     value: Reserved<T>,
     len: impl FnOnce(&T) -> usize,
     write: impl FnOnce(&T, &mut Vec<u8>) + Send + 'static,
@@ -37,7 +38,19 @@ pub(crate) async fn rendered<T: Send + 'static>(
         write(value, &mut out);
         out
     };
-    Ok(EncodedResponse::encode(value, len, encode).await?.respond(document))
+    Ok(ReservedBody::mark(document(store.encode(value, len, encode).await?)))
+}
+
+/// A response whose body is in memory, and keeps the reservation of what it was made from until it is sent.
+pub(crate) fn holding(memory: Option<Reservation>, body: Bytes, respond: impl FnOnce(Bytes) -> Response) -> Response {
+    match memory.filter(|memory| memory.bytes() > 0) {
+        Some(mut memory) => {
+            memory.shrink(body.len());
+            memory.force(body.len());
+            ReservedBody::mark(respond(Bytes::from_owner(Reserved { value: body, memory: Some(memory) })))
+        }
+        None => respond(body),
+    }
 }
 
 pub(crate) fn write_json(out: &mut Vec<u8>, body: &impl Serialize) {

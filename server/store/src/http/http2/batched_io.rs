@@ -13,6 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::authority::AuthorityRewriter;
 use super::frames::FrameScanner;
+use super::windows::{WindowUpdates, narrow_initial_window};
 use crate::http::socket::{ClientSocket, IoPoll};
 use crate::observability::request_log::ConnectionCounters;
 
@@ -35,6 +36,8 @@ struct BatchedIoState {
     /// `None` once the client is known not to need it.
     rewriter: Option<AuthorityRewriter>,
     write_buf: Vec<u8>,
+    windows: Arc<WindowUpdates>,
+    has_written_preface: bool,
     /// The bytes read in this batch, and how many frames may still be read.
     read: usize,
     frames_left: usize,
@@ -46,12 +49,14 @@ struct BatchedIoState {
 }
 
 impl BatchedIo {
-    pub(super) fn new(socket: ClientSocket, stats: Arc<ConnectionCounters>) -> Self {
+    pub(super) fn new(socket: ClientSocket, stats: Arc<ConnectionCounters>, windows: Arc<WindowUpdates>) -> Self {
         Self(Mutex::new(BatchedIoState {
             socket,
             stats,
             rewriter: Some(AuthorityRewriter::new()),
             write_buf: Vec::new(),
+            windows,
+            has_written_preface: false,
             read: 0,
             frames_left: READ_FRAMES_MAX,
             credit_bytes: CREDIT_FRAMES_MAX * BYTES_PER_FRAME,
@@ -186,8 +191,13 @@ impl AsyncWrite for &BatchedIo {
         true
     }
 
-    /// The end of the batch flushes.
+    /// `h2` flushes only between frames, and first after its preface. The output is sent at the end of the batch.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> IoPoll<()> {
+        let state = &mut *lock(&self.0);
+        if !std::mem::replace(&mut state.has_written_preface, true) {
+            narrow_initial_window(&mut state.write_buf);
+        }
+        state.windows.write(&mut state.write_buf);
         Poll::Ready(Ok(()))
     }
 

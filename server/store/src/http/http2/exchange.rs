@@ -1,10 +1,9 @@
 //! The task of one HTTP/2 stream: passes the request to its handler, and sends the response at the client's pace.
 
 use std::future::{pending, poll_fn};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::Poll;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use axum::body::{Body, HttpBody};
 use axum::http::{HeaderValue, Request, header};
@@ -13,31 +12,21 @@ use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{Reason, RecvStream, SendStream};
 use hyper::body::Frame;
-use tokio::time::{sleep, timeout};
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Runtime;
 
 use super::recv_body::{BodyCollectors, RecvBody};
 use super::stream::{H2Stream, SendChunk};
 use crate::api::problem::BodyReadError;
 use crate::http::call::ApiKind;
-use crate::http::memory_budget::{BudgetKind, Charge, SMALL_BYTES};
-use crate::http::metered::{MeteredBody, SharedCharge};
+use crate::http::memory::{SMALL_BYTES, STALL_PERIOD, STALL_PERIODS_MAX, StallMonitor, TURN_BYTES};
+use crate::http::metered::{MeteredBody, SharedReservation};
 use crate::http::routes::Routes;
 use crate::observability::request_log::RequestTrace;
-use crate::service::memory::PoolPressure;
+use crate::service::ReservedBody;
+use crate::service::memory::MemoryKind;
 use crate::service::origin::ClientOrigin;
-
-/// A client that reads less than [`PROGRESS_BYTES`] of a response in this time has stalled. The stream is reset if
-/// memory is short, or if the connection is closing.
-const STALL_TIMEOUT: Duration = Duration::from_secs(5);
-const PROGRESS_BYTES: usize = 64 << 10;
-/// Otherwise it is reset after this many consecutive stalls; a watch only if it holds more than the bytes below.
-const STALLS_MAX: u32 = 6;
-const STALLED_WATCH_BYTES_MAX: usize = 4 << 20;
-/// How much of a response `h2` gets at a time. It assigns a stream as much of the connection's window as the stream has
-/// data for, so short responses on other streams would wait for seconds.
-const SLICE_BYTES: usize = 128 << 10;
-/// How often a paused stream of events checks for free budget.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+use crate::tuning::CODEC;
 
 /// Handles a request. The handler is dropped as soon as the client cancels it.
 pub(super) fn exchange(
@@ -50,17 +39,17 @@ pub(super) fn exchange(
     collectors: &mut BodyCollectors,
 ) -> impl Future<Output = ()> + use<> {
     let call = stream.call;
-    let budget = &stream.conn.budget;
-    let charged = SharedCharge::default();
+    let conn = &stream.conn;
+    let reservation = SharedReservation::default();
     let length = request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     let mut collector = None;
     let request = request.map(|body| {
         if body.is_end_stream() {
             Body::empty()
         } else {
-            let received = RecvBody::new(body, length, call, budget.clone());
+            let received = RecvBody::new(body, length, call, conn.clone());
             collector = Some(received.collector());
-            Body::new(MeteredBody::new(received, call, budget.clone(), charged.clone()))
+            Body::new(MeteredBody::new(received, call, conn.memory.clone(), reservation.clone()))
         }
     });
     if let Some(collector) = &collector
@@ -69,7 +58,7 @@ pub(super) fn exchange(
         collectors.add(collector.clone());
     }
     let response = trace.scope(call.guard(routes.call(call.api, origin, request)));
-    let mut handled = Box::pin(handle(stream, response, charged, respond));
+    let mut handled = Box::pin(handle(stream, response, reservation, respond));
     poll_fn(move |cx| {
         let handled = handled.as_mut().poll(cx);
         if let Some(collector) = &collector
@@ -84,25 +73,32 @@ pub(super) fn exchange(
 async fn handle(
     stream: Arc<H2Stream>,
     response: impl Future<Output = Response>,
-    charged: SharedCharge,
+    reservation: SharedReservation,
     mut respond: SendResponse<SendChunk>,
 ) {
     let call = stream.call;
-    let budget = &stream.conn.budget;
-    let mut response = tokio::select! {
-        biased;
-        _ = poll_fn(|cx| respond.poll_reset(cx)) => return,
-        response = response => response,
-        () = interrupted(&stream) => call.reject(BodyReadError::Stopping),
+    let response = {
+        let mut response = pin!(response);
+        let admitted = async {
+            wait_while_overdrawn(&stream).await;
+            response.as_mut().await
+        };
+        tokio::select! {
+            biased;
+            _ = poll_fn(|cx| respond.poll_reset(cx)) => return,
+            response = admitted => response,
+            () = interrupted(&stream) => call.reject(BodyReadError::Stopping),
+        }
     };
-    drop(charged);
-    let bytes = usize::try_from(response.body().size_hint().lower()).unwrap_or(usize::MAX);
-    let may_reject =
-        (call.is_read || call.api != ApiKind::Rest) && response.extensions().get::<PoolPressure>().is_none();
-    if may_reject && bytes > SMALL_BYTES && !budget.has_capacity(BudgetKind::Responses, bytes) {
-        response = call.response_dropped();
-    }
+    drop(reservation);
     send(stream, response, respond).await;
+}
+
+/// Some handlers reserve nothing for their responses. This keeps a client that does not read from piling those up.
+async fn wait_while_overdrawn(stream: &H2Stream) {
+    if !stream.call.is_keep_alive {
+        stream.conn.memory.wait_while_overdrawn().await;
+    }
 }
 
 pub(super) async fn send(stream: Arc<H2Stream>, response: Response, mut respond: SendResponse<SendChunk>) {
@@ -113,9 +109,9 @@ pub(super) async fn send(stream: Arc<H2Stream>, response: Response, mut respond:
         head.headers.insert(header::DATE, date);
     }
     let is_empty = body.is_end_stream();
-    let reserved = head.extensions.remove::<PoolPressure>();
+    let is_reserved = head.extensions.remove::<ReservedBody>().is_some();
     let Ok(out) = respond.send_response(Response::from_parts(head, ()), is_empty) else { return };
-    let mut sender = ResponseSender { stream, out, reserved };
+    let mut sender = ResponseSender { stream, out, is_reserved };
     if !is_empty && sender.send_body(body).await.is_none() {
         // After this code, etcd's client resumes a watch.
         sender.out.send_reset(Reason::INTERNAL_ERROR);
@@ -134,8 +130,8 @@ async fn interrupted(stream: &H2Stream) {
 struct ResponseSender {
     stream: Arc<H2Stream>,
     out: SendStream<SendChunk>,
-    /// A response with reserved memory is not charged to the budget.
-    reserved: Option<PoolPressure>,
+    /// See [`ReservedBody`].
+    is_reserved: bool,
 }
 
 impl ResponseSender {
@@ -151,99 +147,77 @@ impl ResponseSender {
             };
             let is_last = frame.as_ref().is_none_or(Frame::is_trailers) || body.is_end_stream();
             let frame = frame.unwrap_or_else(|| Frame::data(Bytes::new()));
-            let Ok(charge) = self.charge(&frame) else { return self.abort(BodyReadError::Overloaded) };
-            let len = frame.data_ref().map_or(0, Bytes::len);
             let frame = match frame.into_data() {
-                Ok(bytes) => Frame::data(self.send_slices(bytes, &charge).await?),
+                Ok(bytes) => Frame::data(self.send_slices(self.charge(bytes)).await?),
                 Err(trailers) => trailers,
             };
-            self.send_frame(frame, charge, is_last)?;
+            self.send_frame(frame, is_last)?;
             if is_last {
                 drop(body);
-                return self.drained(len).await;
+                return self.drained().await;
             }
             if std::mem::replace(&mut waits, true) {
-                self.drained(len).await?;
+                self.drained().await?;
             }
         }
     }
 
-    /// Charges a frame to the budget, if required.
-    fn charge(&self, frame: &Frame<Bytes>) -> Result<Option<Arc<Charge>>, BodyReadError> {
-        let budget = &self.stream.conn.budget;
-        let call = self.stream.call;
-        let charge = match frame.data_ref().map_or(0, Bytes::len) {
-            len if len <= SMALL_BYTES || call.is_keep_alive || self.reserved.is_some() => return Ok(None),
-            len if call.has_events => budget.charge_events(len),
-            // Only gRPC can reject a request after the response head.
-            len if call.api == ApiKind::Grpc && !call.is_long_lived => budget.try_charge(BudgetKind::Responses, len),
-            len => budget.overcommit(BudgetKind::Responses, len),
-        };
-        charge.map(|charge| Some(Arc::new(charge))).ok_or(BodyReadError::Overloaded)
+    fn charge(&self, bytes: Bytes) -> Bytes {
+        // A batch of short messages is a copy, which has none of their reservations.
+        let may_be_batch = self.stream.call.is_long_lived && bytes.len() < 2 * CODEC.grpc_batch_bytes.get();
+        if self.is_reserved && !may_be_batch { bytes } else { self.stream.conn.memory.charge(bytes) }
     }
 
-    /// Sends a long frame slice by slice, and returns the last one.
-    async fn send_slices(&mut self, mut bytes: Bytes, charge: &Option<Arc<Charge>>) -> Option<Bytes> {
-        let len = bytes.len();
-        while bytes.len() > SLICE_BYTES {
-            self.send_frame(Frame::data(bytes.split_to(SLICE_BYTES)), charge.clone(), false)?;
-            self.drained(len).await?;
+    /// Sends a long frame slice by slice, and returns the last one. `h2` assigns a stream as much of the connection's
+    /// window as the stream has data for, so short responses on other streams would wait for seconds.
+    async fn send_slices(&mut self, mut bytes: Bytes) -> Option<Bytes> {
+        let is_sliced = bytes.len() > TURN_BYTES;
+        while bytes.len() > TURN_BYTES {
+            self.send_frame(Frame::data(bytes.split_to(TURN_BYTES)), false)?;
+            self.drained().await?;
         }
-        Some(bytes)
+        // Nobody watches over a small frame, so it must not keep the whole buffer in memory.
+        Some(if is_sliced && bytes.len() <= SMALL_BYTES { Bytes::copy_from_slice(&bytes) } else { bytes })
     }
 
-    fn send_frame(&mut self, frame: Frame<Bytes>, charge: Option<Arc<Charge>>, is_last: bool) -> Option<()> {
+    fn send_frame(&mut self, frame: Frame<Bytes>, is_last: bool) -> Option<()> {
         match frame.into_data() {
-            Ok(bytes) => self.out.send_data(self.stream.chunk(bytes, charge), is_last).ok(),
+            Ok(bytes) => self.out.send_data(self.stream.chunk(bytes), is_last).ok(),
             Err(frame) => self.out.send_trailers(frame.into_trailers().ok()?).ok(),
         }
     }
 
     fn abort(&mut self, why: BodyReadError) -> Option<()> {
         // The last frame would queue behind data that the client does not read.
-        self.send_frame(self.stream.call.last_frame(why).filter(|_| self.stream.is_drained())?, None, true)
+        self.send_frame(self.stream.call.last_frame(why).filter(|_| self.stream.is_drained())?, true)
     }
 
-    /// Waits until the client has read nearly all that `h2` buffers. The whole frame of `len` bytes is held until then.
-    async fn drained(&mut self, len: usize) -> Option<()> {
+    /// Waits until the client has read nearly all that `h2` buffers. A watch may stall for as long as nobody waits.
+    async fn drained(&mut self) -> Option<()> {
         let stream = &self.stream;
-        let mut stalls = 0;
-        while !stream.is_drained() {
-            stream.take_sent();
-            // A reset or the end of the connection drops the chunks.
-            if Box::pin(timeout(STALL_TIMEOUT, poll_fn(|cx| stream.poll_drained(cx)))).await.is_ok() {
-                break;
-            }
-            stalls = if stream.take_sent() < PROGRESS_BYTES { stalls + 1 } else { 0 };
-            let is_urgent = stream.conn.closing.initialized() || self.is_memory_short();
-            if (stalls > 0 && is_urgent)
-                || (stalls >= STALLS_MAX && (!stream.call.is_long_lived || len > STALLED_WATCH_BYTES_MAX))
-            {
+        if stream.is_drained() {
+            return Some(());
+        }
+        let memory = &stream.conn.memory;
+        let mut monitor = StallMonitor::new(&memory.sent);
+        stream.take_sent();
+        // A reset or the end of the connection drops the chunks.
+        while Box::pin(Runtime::timeout(STALL_PERIOD, poll_fn(|cx| stream.poll_drained(cx)))).await.is_err() {
+            let stalls = monitor.end_period(stream.take_sent());
+            let has_timed_out = stalls >= STALL_PERIODS_MAX && !stream.call.is_long_lived;
+            let is_urgent = || stream.conn.closing.initialized() || memory.must_evict(MemoryKind::Responses);
+            if has_timed_out || (stalls > 0 && is_urgent()) {
                 return None;
             }
         }
         Some(())
     }
-
-    /// Whether other responses wait for, or are denied, the kind of memory that this one holds.
-    fn is_memory_short(&self) -> bool {
-        let budget = &self.stream.conn.budget;
-        !budget.has_capacity(BudgetKind::Responses, 0)
-            || (self.stream.call.has_events && budget.are_events_waiting())
-            || self.reserved.as_ref().is_some_and(PoolPressure::is_exhausted)
-    }
 }
 
-/// A stream of events pauses while the budget is exhausted, so a large event reaches many watchers a few at a time.
 async fn next_frame(stream: &H2Stream, body: &mut Body) -> Option<Result<Frame<Bytes>, axum::Error>> {
-    loop {
-        let frame = poll_fn(|cx| {
-            let must_wait = stream.call.has_events && !stream.conn.budget.has_capacity_for_events();
-            if must_wait { Poll::Ready(None) } else { Pin::new(&mut *body).poll_frame(cx).map(Some) }
-        });
-        match frame.await {
-            Some(frame) => return frame,
-            None => Box::pin(stream.conn.budget.while_paused(sleep(POLL_INTERVAL))).await,
-        }
+    // The only message of an ordinary response exists already.
+    if stream.call.is_long_lived {
+        wait_while_overdrawn(stream).await;
     }
+    poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx)).await
 }

@@ -12,6 +12,7 @@ mod exchange;
 mod frames;
 mod recv_body;
 mod stream;
+mod windows;
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -22,11 +23,13 @@ use std::time::Duration;
 use axum::http::Request;
 use h2::server::{Builder, Connection, SendResponse};
 use h2::{Ping, PingPong, Reason, RecvStream};
-use tokio::time::{sleep, timeout};
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Runtime;
 
 use self::batched_io::BatchedIo;
 use self::recv_body::{BodyCollectors, COLLECT_INTERVAL_FRAMES};
 use self::stream::{ConnStreams, SendChunk};
+use self::windows::{CONNECTION_WINDOW_BYTES, WIDE_WINDOW_BYTES};
 use super::call::{ApiKind, CallInfo};
 use super::connection::{CloseMode, ConnState};
 use super::hosts::HostPolicy;
@@ -39,8 +42,6 @@ use crate::service::origin::ClientOrigin;
 
 /// The advertised limit. Memory sets a lower one, where a client gets an error; at this one it would wait silently.
 const STREAMS_MAX: u32 = 20_000;
-/// The connection's flow-control window. A stream gets half, so that an unread one does not block the others.
-const WINDOW_BYTES: u32 = 1 << 20;
 /// `h2` counts 256 bytes for each small frame that waits to be [collected](recv_body).
 const SMALL_FRAMES_BYTES: usize = 4 * COLLECT_INTERVAL_FRAMES * 256;
 /// How many streams reset by the server are remembered, because more of their frames may be in flight.
@@ -61,8 +62,8 @@ pub(super) async fn serve(
     origin: &ClientOrigin,
     routes: impl Fn() -> Routes,
 ) {
-    let io = BatchedIo::new(socket, tracked.counters());
-    let streams = ConnStreams::new(connection.budget().clone());
+    let streams = ConnStreams::new(connection.memory().clone());
+    let io = BatchedIo::new(socket, tracked.counters(), streams.windows.clone());
     let Some(mut http) = handshake(&io, connection).await else { return };
     connection.start_request(false);
     connection.set_long_lived(true);
@@ -72,6 +73,7 @@ pub(super) async fn serve(
     // Connection errors are ignored: they concern only the client.
     let io_loop = poll_fn(|cx| {
         connection.register(cx.waker());
+        streams.windows.register(cx.waker());
         if connection.close_mode() == CloseMode::Abort {
             return Poll::Ready(());
         }
@@ -106,17 +108,17 @@ async fn handshake<'a>(io: &'a BatchedIo, connection: &ConnState) -> Option<Conn
     let opened = Builder::new()
         .max_concurrent_streams(STREAMS_MAX)
         .max_header_list_size(BUFFER_BYTES_MAX as u32)
-        .initial_connection_window_size(WINDOW_BYTES)
-        .initial_window_size(WINDOW_BYTES / 2)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .initial_window_size(WIDE_WINDOW_BYTES)
         .data_frame_budget(SMALL_FRAMES_BYTES)
         .max_concurrent_reset_streams(RESET_STREAMS_MAX)
         // A client may cancel any number of requests. No more of them wait than are read in one batch.
         .max_pending_accept_reset_streams(STREAMS_MAX as usize)
         .handshake(io);
-    connection.unless(CloseMode::Graceful, pin!(timeout(KEEPALIVE_TIMEOUT, opened))).await?.ok()?.ok()
+    connection.unless(CloseMode::Graceful, pin!(Runtime::timeout(KEEPALIVE_TIMEOUT, opened))).await?.ok()?.ok()
 }
 
-/// Spawns the task of a request, unless it is already cancelled or the budget is exhausted.
+/// Spawns the task of a request, unless it is already cancelled or there is no memory even for waiting.
 fn spawn_stream(
     streams: &Arc<ConnStreams>,
     hosts: &HostPolicy,
@@ -139,24 +141,26 @@ fn spawn_stream(
         };
     };
     match hosts.check(&request, origin) {
-        Ok(()) => tokio::spawn(exchange::exchange(stream, routes, origin.clone(), trace, request, respond, collectors)),
-        Err(problem) => tokio::spawn(exchange::send(stream, call.problem(problem), respond)),
+        Ok(()) => {
+            Runtime::spawn(exchange::exchange(stream, routes, origin.clone(), trace, request, respond, collectors))
+        }
+        Err(problem) => Runtime::spawn(exchange::send(stream, call.problem(problem), respond)),
     };
 }
 
 /// Returns when the client stays silent after a ping.
 async fn keepalive_expired(io: &BatchedIo, mut pings: PingPong) {
     loop {
-        sleep(KEEPALIVE_TIMEOUT).await;
+        Runtime::sleep(KEEPALIVE_TIMEOUT).await;
         if io.take_received() {
             continue;
         }
         // Any byte counts as a reply. But `h2` sends no ping until the previous pong is taken.
         let _ = pings.poll_pong(&mut Context::from_waker(Waker::noop()));
         let _ = pings.send_ping(Ping::opaque());
-        sleep(KEEPALIVE_TIMEOUT).await;
+        Runtime::sleep(KEEPALIVE_TIMEOUT).await;
         // If this process was paused, the reply has not been read yet.
-        sleep(FLUSH_GRACE).await;
+        Runtime::sleep(FLUSH_GRACE).await;
         if !io.take_received() {
             return;
         }
@@ -172,9 +176,9 @@ async fn drained(streams: &ConnStreams) {
         // Requests that were in flight may still arrive.
         while was_busy || is_busy() {
             was_busy = is_busy();
-            sleep(FLUSH_GRACE).await;
+            Runtime::sleep(FLUSH_GRACE).await;
         }
     };
     // An evicted connection gets the same timeout as during shutdown.
-    let _ = timeout(DRAIN_TIMEOUT, responded).await;
+    let _ = Runtime::timeout(DRAIN_TIMEOUT, responded).await;
 }

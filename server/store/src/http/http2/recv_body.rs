@@ -1,7 +1,7 @@
-//! An HTTP/2 request body. The flow-control window is released as the body is read.
+//! An HTTP/2 request body, and its [flow-control window](super::windows).
 //!
 //! A frame waiting in `h2` takes hundreds of bytes, however short it is. So data that the handler has not read yet is
-//! collected in one buffer, which is charged to the memory budget.
+//! collected in one buffer, which has a memory reservation.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -15,10 +15,13 @@ use h2::RecvStream;
 use hyper::body::{Frame, SizeHint};
 use quorate::inside::lock;
 
+use super::stream::ConnStreams;
+use super::windows::NARROW_WINDOW_BYTES;
 use crate::api::problem::BodyReadError;
 use crate::http::call::CallInfo;
-use crate::http::memory_budget::{BudgetKind, Charge, MemoryBudget, SMALL_BYTES};
+use crate::http::memory::SMALL_BYTES;
 use crate::observability::request_log::{body_arrived, body_awaited};
+use crate::service::memory::{MemoryKind, Reservation, Shortage};
 
 /// `h2` closes a connection on which four times as many small frames wait.
 pub(super) const COLLECT_INTERVAL_FRAMES: usize = 2_048;
@@ -44,27 +47,35 @@ pub(super) struct BodyCollectors {
 struct RecvState {
     body: RecvStream,
     collected: VecDeque<u8>,
-    charge: Option<Charge>,
+    reservation: Reservation,
+    /// How much the handler has read, and how much of the window is released. The latter is ahead only while the window
+    /// is narrow.
+    read_bytes: u64,
+    released_bytes: u64,
+    is_window_wide: bool,
     failure: Option<BoxError>,
     /// The stream's task, and whether its handler waits for the next chunk.
     task: Waker,
     is_awaited: bool,
     call: CallInfo,
-    budget: Arc<MemoryBudget>,
+    conn: Arc<ConnStreams>,
 }
 
 impl RecvBody {
-    pub(super) fn new(body: RecvStream, length: Option<u64>, call: CallInfo, budget: Arc<MemoryBudget>) -> Self {
+    pub(super) fn new(body: RecvStream, length: Option<u64>, call: CallInfo, conn: Arc<ConnStreams>) -> Self {
         let task = Waker::noop().clone();
         let state = RecvState {
             body,
             collected: VecDeque::new(),
-            charge: None,
+            reservation: conn.memory.account.empty(MemoryKind::Streams),
+            read_bytes: 0,
+            released_bytes: 0,
+            is_window_wide: false,
             failure: None,
             task,
             is_awaited: false,
             call,
-            budget,
+            conn,
         };
         Self { state: Arc::new(Mutex::new(state)), missing: length }
     }
@@ -120,19 +131,39 @@ impl RecvState {
     fn buffer(&mut self, chunk: &[u8]) {
         if self.failure.is_none() && self.collected.len() + chunk.len() > self.collected.capacity() {
             self.collected.reserve(chunk.len());
-            if self.collected.capacity() > SMALL_BYTES {
-                self.charge = None;
-                // Uploads must not make concurrent lease renewals fail.
-                let charge = if self.call.is_keep_alive { MemoryBudget::overcommit } else { MemoryBudget::try_charge };
-                self.charge = charge(&self.budget, BudgetKind::Requests, self.collected.capacity());
-                self.failure = self.charge.is_none().then(|| self.call.body_error(BodyReadError::Overloaded));
+            // The window of an ordinary request is wide only once its whole message has a reservation.
+            let is_covered = self.collected.capacity() <= SMALL_BYTES || (self.is_window_wide && !self.call.is_duplex);
+            if !is_covered && !self.reservation.try_grow(self.collected.capacity()) {
+                self.conn.memory.account.pool().record(MemoryKind::Streams, Shortage::Full);
+                self.failure = Some(self.call.body_error(BodyReadError::Overloaded));
             }
         }
-        if self.failure.is_none() {
-            return self.collected.extend(chunk);
+        if self.failure.is_some() {
+            // The connection's other streams need its window.
+            self.read_bytes += (std::mem::take(&mut self.collected).len() + chunk.len()) as u64;
+            return self.release_up_to(self.read_bytes);
         }
-        // The connection's other streams need its window. If this fails, the stream is gone.
-        let _ = self.body.flow_control().release_capacity(std::mem::take(&mut self.collected).len() + chunk.len());
+        self.collected.extend(chunk);
+        if !self.is_window_wide {
+            // This opens only the connection's window: `h2` updates that of a stream after half of the wide size.
+            self.release_up_to(self.read_bytes + self.collected.len() as u64);
+        }
+    }
+
+    fn release_up_to(&mut self, bytes: u64) {
+        if bytes > self.released_bytes {
+            // If this fails, the stream is gone.
+            let _ = self.body.flow_control().release_capacity((bytes - self.released_bytes) as usize);
+            self.released_bytes = bytes;
+        }
+    }
+
+    /// Called when the handler waits for more data, which it does only if there is memory for it.
+    fn widen_if_needed(&mut self) {
+        if !self.is_window_wide && self.read_bytes >= u64::from(NARROW_WINDOW_BYTES / 2) {
+            self.is_window_wide = true;
+            self.conn.windows.widen(self.body.stream_id().as_u32());
+        }
     }
 
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BoxError>>> {
@@ -140,11 +171,11 @@ impl RecvState {
             return Poll::Ready(Some(Err(failure)));
         }
         if self.call.is_duplex && self.collected.len() > SMALL_BYTES {
-            // The handler may stop after any message, if the client reads no responses. The rest must stay charged.
+            // The handler may stop after any message, if the client reads no responses. The rest must stay reserved.
             return Poll::Ready(Some(Ok(self.collected.drain(..SMALL_BYTES).collect())));
         }
         if !self.collected.is_empty() {
-            self.charge = None;
+            self.reservation.shrink(0);
             return Poll::Ready(Some(Ok(Vec::from(std::mem::take(&mut self.collected)).into())));
         }
         let polled = self.body.poll_data(cx);
@@ -168,6 +199,7 @@ impl HttpBody for RecvBody {
         let this = self.get_mut();
         let mut state = lock(&this.state);
         let Poll::Ready(chunk) = state.poll_chunk(cx)? else {
+            state.widen_if_needed();
             body_awaited();
             return Poll::Pending;
         };
@@ -175,7 +207,9 @@ impl HttpBody for RecvBody {
             body_arrived();
         }
         let Some(chunk) = chunk else { return Poll::Ready(None) };
-        state.body.flow_control().release_capacity(chunk.len())?;
+        state.read_bytes += chunk.len() as u64;
+        let read_bytes = state.read_bytes;
+        state.release_up_to(read_bytes);
         this.missing = this.missing.map(|missing| missing.saturating_sub(chunk.len() as u64));
         Poll::Ready(Some(Ok(Frame::data(chunk))))
     }

@@ -9,18 +9,21 @@ use bytes::{Buf, Bytes};
 use futures_util::task::AtomicWaker;
 use tokio::sync::SetOnce;
 
+use super::windows::WindowUpdates;
 use crate::http::call::CallInfo;
-use crate::http::memory_budget::{BudgetKind, Charge, MemoryBudget, SMALL_BYTES};
+use crate::http::memory::{ConnMemory, SMALL_BYTES};
+use crate::service::memory::{MemoryKind, Reservation, Shortage};
 
-/// The charge for a stream, excluding its head: a task, and buffers for both directions.
-const STREAM_BYTES: usize = 16 << 10;
+/// The memory of a stream, excluding its head: a task, and a small message in each direction.
+const STREAM_BYTES: usize = 12 << 10;
 /// The overhead of a header or a response chunk.
 const ENTRY_BYTES: usize = 128;
 
 /// What the streams of a connection share.
 #[derive(Debug)]
 pub(super) struct ConnStreams {
-    pub(super) budget: Arc<MemoryBudget>,
+    pub(super) memory: Arc<ConnMemory>,
+    pub(super) windows: Arc<WindowUpdates>,
     /// Set when the connection starts closing.
     pub(super) closing: SetOnce<()>,
     /// The number of streams that end by themselves.
@@ -29,17 +32,27 @@ pub(super) struct ConnStreams {
 }
 
 impl ConnStreams {
-    pub(super) fn new(budget: Arc<MemoryBudget>) -> Arc<Self> {
-        Arc::new(Self { budget, closing: SetOnce::new(), short_lived: 0.into(), long_lived: 0.into() })
+    pub(super) fn new(memory: Arc<ConnMemory>) -> Arc<Self> {
+        Arc::new(Self {
+            memory,
+            windows: Arc::default(),
+            closing: SetOnce::new(),
+            short_lived: 0.into(),
+            long_lived: 0.into(),
+        })
     }
 
-    /// `None` if the budget for streams is exhausted.
+    /// `None` if there is no memory for it. HTTP/2 has no flow control for new streams, so it cannot wait.
     pub(super) fn open<B>(self: &Arc<Self>, call: CallInfo, request: &Request<B>) -> Option<Arc<H2Stream>> {
         let headers = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + ENTRY_BYTES);
         let path = request.uri().path_and_query().map_or(0, |path| path.as_str().len());
         let host = request.uri().authority().map_or(0, |host| host.as_str().len());
         let bytes = STREAM_BYTES + host + path + headers.sum::<usize>();
-        let charge = self.budget.try_charge(BudgetKind::Streams, bytes)?;
+        let kind = if call.is_long_lived { MemoryKind::Connections } else { MemoryKind::Streams };
+        let Some(reservation) = self.memory.account.try_reserve(kind, bytes) else {
+            self.memory.account.pool().record(kind, Shortage::Full);
+            return None;
+        };
         self.counter(call).fetch_add(1, SeqCst);
         Some(Arc::new(H2Stream {
             conn: self.clone(),
@@ -47,7 +60,7 @@ impl ConnStreams {
             unsent: AtomicUsize::new(0),
             sent: AtomicUsize::new(0),
             task: AtomicWaker::default(),
-            _charge: charge,
+            _reservation: reservation,
         }))
     }
 
@@ -73,14 +86,14 @@ pub(super) struct H2Stream {
     unsent: AtomicUsize,
     sent: AtomicUsize,
     task: AtomicWaker,
-    _charge: Charge,
+    _reservation: Reservation,
 }
 
 impl H2Stream {
-    pub(super) fn chunk(self: &Arc<Self>, bytes: Bytes, charge: Option<Arc<Charge>>) -> SendChunk {
+    pub(super) fn chunk(self: &Arc<Self>, bytes: Bytes) -> SendChunk {
         let weight = bytes.len() + ENTRY_BYTES;
         self.unsent.fetch_add(weight, SeqCst);
-        SendChunk { bytes, weight, stream: self.clone(), _charge: charge }
+        SendChunk { bytes, weight, stream: self.clone() }
     }
 
     /// How many response bytes were written since the last call.
@@ -110,8 +123,6 @@ pub(super) struct SendChunk {
     bytes: Bytes,
     weight: usize,
     stream: Arc<H2Stream>,
-    /// Shared by the slices of one buffer, each of which keeps all of it in memory.
-    _charge: Option<Arc<Charge>>,
 }
 
 impl Buf for SendChunk {
@@ -126,6 +137,7 @@ impl Buf for SendChunk {
     fn advance(&mut self, bytes: usize) {
         self.bytes.advance(bytes);
         self.stream.sent.fetch_add(bytes, SeqCst);
+        self.stream.conn.memory.sent.add(bytes);
     }
 }
 

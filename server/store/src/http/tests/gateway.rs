@@ -62,12 +62,13 @@ async fn duplex_body_is_charged_only_for_its_longest_message() {
     let server = serving_like_etcd().await;
     let mut client = send(&server, "lease/keepalive", OPEN).await;
     read_until(&mut client, "{}\r\n").await;
+    let before = server.held(MemoryKind::Connections);
     for _ in 0..100 {
         let chunk = format!("2000\r\n{{{}}}\r\n", " ".repeat(0x2000 - 2));
         client.write_all(chunk.as_bytes()).await.expect("it is connected");
         read_until(&mut client, "}\r\n").await;
     }
-    assert_eq!(server.http.limit.budget.used.bytes(BudgetKind::Requests), 0x2000);
+    assert_eq!(server.held(MemoryKind::Connections) - before, 0x2000 / 2 * 5);
     client.write_all(b"0\r\n\r\n").await.expect("it is connected");
     read_until(&mut client, "0\r\n\r\n").await;
     server.get(&mut client).await;
@@ -86,27 +87,7 @@ async fn partial_messages_and_unread_events_time_out() {
     let _half = send(&server, "watch", &format!("{OPEN}1\r\n{{\r\n")).await;
     let _reads_nothing = send(&server, "election/observe", WHOLE).await;
     sleep(Duration::from_secs(20)).await;
-    assert!(
-        server.http.limit.connections().len() == 2 && server.http.limit.budget.used.bytes(BudgetKind::Responses) > 0
-    );
+    assert!(server.http.limit.connections().len() == 2 && server.held(MemoryKind::Responses) > 0);
     wait_until(90, "both are cut off", || server.http.limit.connections().is_empty()).await;
-    assert_eq!(server.http.limit.budget.used.bytes(BudgetKind::Responses), 0);
-}
-
-#[tokio::test]
-async fn unread_responses_share_a_budget() {
-    let server = serving_like_etcd().await;
-    let mut crowd = Vec::new();
-    for _ in 0..server.http.limit.budget.bytes_max(BudgetKind::Responses) / LARGE {
-        crowd.push(send(&server, "kv/range", WHOLE).await);
-    }
-    wait_until(20, "they use it up", || {
-        server.http.limit.budget.used.bytes(BudgetKind::Responses)
-            == server.http.limit.budget.bytes_max(BudgetKind::Responses)
-    })
-    .await;
-    read_until(&mut send(&server, "kv/range", WHOLE).await, "or at another node\"}").await;
-    read_until(&mut send(&server, "kv/put", WHOLE).await, "2 bytes").await;
-    drop(crowd);
-    wait_until(20, "it is free again", || server.http.limit.budget.used.bytes(BudgetKind::Responses) == 0).await;
+    assert_eq!(server.held(MemoryKind::Responses), 0);
 }

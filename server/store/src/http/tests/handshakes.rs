@@ -6,6 +6,7 @@ use tokio_rustls::TlsConnector;
 
 use super::super::handshake::HandshakeLimiter;
 use super::*;
+use crate::http::per_ip::IpState;
 
 struct Fixture {
     handshakes: HandshakeLimiter,

@@ -4,30 +4,8 @@ use axum::BoxError;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 
-use super::super::memory_budget::{MemoryBudget, UsedBytes};
-use super::super::metered::{MeteredBody, SharedCharge};
+use super::super::metered::{MeteredBody, SharedReservation};
 use super::*;
-
-#[test]
-fn ip_gets_the_full_budget_and_a_connection_half() {
-    for (kind, mib) in [(BudgetKind::Streams, 512), (BudgetKind::Requests, 128), (BudgetKind::Responses, 256)] {
-        let all = Arc::new(GlobalBudget::default());
-        let address = Arc::new(UsedBytes::default());
-        let [a, b, c] = [(); 3].map(|()| MemoryBudget::new(all.clone(), address.clone()));
-        let fill = |one: &Arc<MemoryBudget>| Vec::from_iter(std::iter::from_fn(|| one.try_charge(kind, 1 << 20)));
-        let charges = [fill(&a), fill(&b)];
-        assert_eq!(charges.each_ref().map(Vec::len), [mib / 2; 2], "{kind:?}");
-        assert!(c.has_capacity(kind, 128 << 10) && !c.has_capacity(kind, (128 << 10) + 1), "{kind:?}");
-    }
-}
-
-#[test]
-fn http1_request_is_charged_above_16_kib() {
-    let all = Arc::new(GlobalBudget::default());
-    let connection = ConnState::new(all.clone(), Arc::default());
-    assert!(connection.reserve(16 << 10) && all.used.bytes(BudgetKind::Http1) == 0);
-    assert!(connection.reserve((16 << 10) + 1) && all.used.bytes(BudgetKind::Http1) > 16 << 10);
-}
 
 #[tokio::test]
 async fn a_head_may_have_a_hundred_headers_and_64_kib() {
@@ -45,31 +23,33 @@ async fn a_head_may_have_a_hundred_headers_and_64_kib() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_must_end_or_grow_by_512_kib_in_30_seconds() {
+async fn a_message_must_end_or_grow_by_64_kib_in_30_seconds() {
     for (pieces, seconds, bytes, arrives) in
-        [(1, 29, 1, true), (1, 31, 1, false), (3, 29, 512 << 10, true), (2, 29, (512 << 10) - 1, false)]
+        [(1, 29, 1, true), (1, 31, 1, false), (3, 29, 64 << 10, true), (2, 29, (64 << 10) - 1, false)]
     {
         let body = stream::iter(0..pieces).then(move |_| async move {
             sleep(Duration::from_secs(seconds)).await;
             Ok::<_, BoxError>(Frame::data(Bytes::from(vec![0; bytes])))
         });
         let call = CallInfo::of(&Request::put("/kv/a").body(()).expect("a request"));
-        let budget = MemoryBudget::new(Arc::default(), Arc::default());
-        let metered = MeteredBody::new(StreamBody::new(body.boxed()), call, budget, SharedCharge::default());
+        let metered = MeteredBody::new(StreamBody::new(body.boxed()), call, memory(), SharedReservation::default());
         assert_eq!(BodyExt::collect(metered).await.is_ok(), arrives, "{bytes} bytes every {seconds} s");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn http2_request_is_charged_above_4_kib() {
-    for (bytes, counted) in [(4 << 10, 0), ((4 << 10) + 1, (4 << 10) + 1)] {
+async fn message_above_4_kib_reserves_its_length_and_its_encoding() {
+    for (bytes, reserved) in [(4 << 10, 0), (5_000, 12_500)] {
         let body = stream::iter([Ok::<_, BoxError>(Frame::data(Bytes::from(vec![0; bytes])))]);
         let call = CallInfo::of(&Request::put("/kv/a").body(()).expect("a request"));
-        let all = Arc::new(GlobalBudget::default());
-        let charged = SharedCharge::default();
-        let budget = MemoryBudget::new(all.clone(), Arc::default());
-        BodyExt::collect(MeteredBody::new(StreamBody::new(body), call, budget, charged.clone())).await.expect("a body");
-        assert_eq!(all.used.bytes(BudgetKind::Requests), counted);
+        let memory = memory();
+        let held = || memory.account.pool().stats(MemoryKind::Requests).used_bytes;
+        let reservation = SharedReservation::default();
+        let mut metered = MeteredBody::new(StreamBody::new(body), call, memory.clone(), reservation.clone());
+        metered.frame().await.expect("a frame").expect("no error");
+        assert_eq!(held(), if reserved == 0 { 0 } else { MESSAGE_BYTES_MAX / 2 * 5 }, "its length is not announced");
+        BodyExt::collect(metered).await.expect("a body");
+        assert_eq!(held(), reserved);
     }
 }
 

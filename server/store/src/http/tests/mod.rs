@@ -1,3 +1,4 @@
+mod admission;
 mod gateway;
 mod handshakes;
 mod limits;
@@ -20,36 +21,32 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::connection::ConnPhase;
-use super::memory_budget::BudgetKind;
-use super::per_ip::IpState;
+use super::memory::ConnMemory;
 use super::*;
 use crate::api::rest::body::read_body;
+use crate::service::memory::MemoryKind;
 
 const LARGE: usize = 32 << 20;
+/// Four large responses exceed the limit of their kind.
+const POOL_BYTES: usize = 192 << 20;
+const MESSAGE_BYTES_MAX: usize = 3 << 20;
+
+fn memory() -> Arc<ConnMemory> {
+    ConnMemory::new(MemoryPool::new(POOL_BYTES).account(), MESSAGE_BYTES_MAX)
+}
+
+pub(super) fn connection() -> ConnState {
+    ConnState::new(memory(), Arc::default())
+}
 
 #[test]
 fn connection_limit_reserves_file_descriptors_for_the_node() {
     for (files, clients) in [(256, 64), (600, 150), (1_024, 512), (10_512, 10_000), (1 << 20, 10_000), (1, 1)] {
         assert_eq!(connections_for_fds(files), clients, "{files}");
     }
-}
-
-#[test]
-fn connections_share_one_budget_and_small_requests_are_free() {
-    let all = Arc::new(GlobalBudget::default());
-    let source = Arc::new(IpState::default());
-    let [a, b] = [(); 2].map(|()| ConnState::new(all.clone(), source.clone()));
-    assert!(a.reserve(63 << 20));
-    assert!(a.reserve(63 << 20), "these bytes are reserved already");
-    assert!(!b.reserve(1 << 20) && b.reserve(16 << 10));
-    b.release();
-    a.release();
-    a.release();
-    assert_eq!(all.used.bytes(BudgetKind::Http1), 0);
-    assert!(!a.reserve(usize::MAX) && b.reserve(63 << 20));
 }
 
 struct TestServer {
@@ -72,10 +69,14 @@ async fn serving(capacity: usize) -> TestServer {
 }
 
 async fn serving_with(capacity: usize, router: Router) -> TestServer {
+    serving_in(MemoryPool::new(POOL_BYTES), capacity, router).await
+}
+
+async fn serving_in(pool: MemoryPool, capacity: usize, router: Router) -> TestServer {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let at = listener.local_addr().expect("its address");
     let clients = HttpServer::with_limit(
-        ConnectionLimit::new(capacity, GlobalBudget::default()),
+        ConnectionLimit::new(capacity, pool, MESSAGE_BYTES_MAX),
         HostPolicy::default(),
         crate::observability::request_log::RequestLog::new("n1", Duration::ZERO),
     );
@@ -89,6 +90,10 @@ async fn serving_with(capacity: usize, router: Router) -> TestServer {
 }
 
 impl TestServer {
+    fn held(&self, kind: MemoryKind) -> usize {
+        self.http.limit.pool.stats(kind).used_bytes
+    }
+
     async fn connect(&self) -> TcpStream {
         TcpStream::connect(self.address).await.expect("it listens")
     }
@@ -202,7 +207,7 @@ async fn trickled_request_times_out() {
 #[tokio::test(start_paused = true)]
 async fn unread_response_times_out_and_releases_its_memory() {
     let server = serving(1).await;
-    let held = || server.http.limit.budget.used.bytes(BudgetKind::Http1);
+    let held = || server.held(MemoryKind::Responses);
     let mut client = server.connect().await;
     client.write_all(b"GET /large HTTP/1.1\r\nHost: a\r\n\r\n").await.expect("it is connected");
     while held() == 0 {
@@ -239,7 +244,7 @@ fn each_phase_has_its_timeout() {
         (ConnPhase::Watching, None),
         (ConnPhase::Lingering, Some(31)),
     ] {
-        let connection = ConnState::new(Arc::default(), Arc::default());
+        let connection = connection();
         connection.enter(phase);
         let stays = (1..1_000).find(|_| {
             connection.tick();
@@ -250,7 +255,7 @@ fn each_phase_has_its_timeout() {
         assert!(seconds.is_none() || connection.close_mode() == mode, "{phase:?}");
     }
     // An evicted connection is closed earlier.
-    let connection = ConnState::new(Arc::default(), Arc::default());
+    let connection = connection();
     connection.enter(ConnPhase::Receiving);
     connection.close(CloseMode::Graceful);
     for _ in 0..5 {

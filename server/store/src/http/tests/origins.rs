@@ -21,14 +21,14 @@ async fn router_gets_client_address_over_http1_and_http2() {
 }
 
 #[tokio::test]
-async fn long_request_head_is_charged_until_the_response() {
+async fn long_request_head_is_charged_to_its_connection() {
     let server = serving(1).await;
-    let held = || server.http.limit.budget.used.bytes(BudgetKind::Http1);
+    let held = || server.held(MemoryKind::Connections);
     let mut client = server.connect().await;
     let head = format!("GET / HTTP/1.0\r\nLong: {}", "x".repeat(40 << 10));
     client.write_all(head.as_bytes()).await.expect("it is connected");
-    wait_until(20, "it is charged", || held() >= 40 << 10).await;
+    wait_until(20, "it is charged", || held() >= 80 << 10).await;
     client.write_all(b"\r\n\r\n").await.expect("it is connected");
     assert!(read_all(&mut client).await.ends_with("here"));
-    assert_eq!(held(), 0);
+    wait_until(20, "it is released", || held() == 0).await;
 }

@@ -6,7 +6,6 @@ use tokio::sync::{Notify, mpsc};
 
 use super::streams::{EMPTY, call, connect, read};
 use super::*;
-use crate::http::memory_budget::MemoryBudget;
 
 async fn panics() -> &'static str {
     tokio::task::yield_now().await;
@@ -58,11 +57,11 @@ async fn a_panic_in_a_handler_resets_no_stream_of_http_2() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn keep_alives_succeed_while_response_budget_is_exhausted() {
+async fn keep_alives_succeed_while_unread_responses_exceed_the_limit() {
     let server = serving_like_etcd().await;
     let client = connect(&server).await;
     let mut unread = Vec::new();
-    let held = || server.http.limit.budget.used.bytes(BudgetKind::Responses) / LARGE;
+    let held = || server.held(MemoryKind::Responses) / LARGE;
     for _ in 0..4 {
         unread.push(call(&client, "etcdserverpb.KV/Range", EMPTY, true).await);
     }
@@ -77,27 +76,23 @@ async fn keep_alives_succeed_while_response_budget_is_exhausted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn unread_event_streams_leave_memory_for_other_responses() {
+async fn client_that_does_not_read_causes_no_responses_far_beyond_the_limit() {
     let server = serving_like_etcd().await;
     let client = connect(&server).await;
     let mut unread = Vec::new();
-    for _ in 0..200 {
+    for _ in 0..250 {
         unread.push(call(&client, "v3electionpb.Election/Observe", EMPTY, true).await);
     }
-    let held_mib = || server.http.limit.budget.used.bytes(BudgetKind::Responses) >> 20;
-    wait_until(60, "the events wait", || held_mib() >= 64).await;
+    wait_until(60, "the pool is exceeded", || server.held(MemoryKind::Responses) > POOL_BYTES - (8 << 20)).await;
     sleep(Duration::from_secs(1)).await;
-    assert_eq!(held_mib(), 64, "half of what a connection may hold");
-    let (response, _) = call(&client, "etcdserverpb.KV/Range", EMPTY, true).await;
-    let mut body = response.await.expect("a response").into_body();
-    assert!(body.data().await.is_some_and(|data| data.is_ok()), "the response was rejected");
-    let streams = || server.http.limit.budget.used.bytes(BudgetKind::Streams);
-    let before = streams();
-    wait_until(15, "a stalled stream is reset, because others wait", || streams() < before).await;
+    assert!(server.held(MemoryKind::Responses) <= POOL_BYTES + (1 << 20));
+    let before = server.held(MemoryKind::Connections);
+    wait_until(15, "a stalled stream is reset, because others wait", || server.held(MemoryKind::Connections) < before)
+        .await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn unread_event_streams_stay_open_and_delay_no_lock_while_none_is_paused() {
+async fn unread_event_streams_stay_open_and_delay_no_lock_while_nobody_waits() {
     let floods = post(async || Body::from_stream(stream::repeat(vec![0; 1 << 20]).map(Ok::<_, io::Error>)));
     let router = Router::new().route("/etcdserverpb.Watch/Watch", floods);
     let server = serving_with(1, router.route("/v3lockpb.Lock/Lock", post(async || EMPTY))).await;
@@ -106,8 +101,8 @@ async fn unread_event_streams_stay_open_and_delay_no_lock_while_none_is_paused()
     for _ in 0..64 {
         unread.push(call(&client, "etcdserverpb.Watch/Watch", EMPTY, true).await);
     }
-    let held_mib = || server.http.limit.budget.used.bytes(BudgetKind::Events) >> 20;
-    wait_until(60, "the budget for events is exhausted", || held_mib() == 64).await;
+    let held_mib = || server.held(MemoryKind::Responses) >> 20;
+    wait_until(60, "the events wait", || held_mib() == 64).await;
     assert_eq!(read(call(&client, "v3lockpb.Lock/Lock", EMPTY, true).await.0).await, Ok((EMPTY.len(), None)));
     sleep(Duration::from_secs(60)).await;
     assert_eq!(held_mib(), 64, "a stream was reset");
@@ -131,7 +126,7 @@ async fn keep_alives_are_read_while_socket_writes_are_blocked() {
     tokio::spawn(connection);
     tokio::spawn(wait_until(u64::MAX, "the test ends", || false));
     let _unread = call(&client, "etcdserverpb.KV/Range", EMPTY, true).await;
-    let held = || server.http.limit.budget.used.bytes(BudgetKind::Responses);
+    let held = || server.held(MemoryKind::Responses);
     wait_until(60, "the response waits", || held() == LARGE).await;
     // The paused clock moves only when the server can write no more.
     sleep(Duration::from_secs(1)).await;
@@ -144,7 +139,7 @@ async fn keep_alives_are_read_while_socket_writes_are_blocked() {
 }
 
 #[tokio::test]
-async fn keep_alives_are_buffered_while_request_budget_is_exhausted() {
+async fn keep_alives_are_buffered_while_uploads_exhaust_their_memory() {
     const RENEWALS: &[u8] = &[0; 100_000];
     let may_read = Arc::new(Notify::new());
     let gate = may_read.clone();
@@ -153,21 +148,19 @@ async fn keep_alives_are_buffered_while_request_budget_is_exhausted() {
         read_body(body, RENEWALS.len()).await
     });
     let server = serving_with(1, Router::new().route("/etcdserverpb.Lease/LeaseKeepAlive", late)).await;
-    let totals = &server.http.limit.budget;
-    let upload = |bytes| MemoryBudget::new(totals.clone(), Arc::default()).try_charge(BudgetKind::Requests, bytes);
-    let _uploads = Vec::from_iter(std::iter::from_fn(|| upload(RENEWALS.len())));
-    let uploaded = totals.used.bytes(BudgetKind::Requests);
+    let upload = || server.http.limit.pool.account().try_reserve(MemoryKind::Requests, RENEWALS.len());
+    let _uploads = Vec::from_iter(std::iter::from_fn(upload));
 
     let client = connect(&server).await;
     let (response, _) = call(&client, "etcdserverpb.Lease/LeaseKeepAlive", RENEWALS, true).await;
-    wait_until(60, "the renewals are collected", || totals.used.bytes(BudgetKind::Requests) > uploaded).await;
+    wait_until(60, "the renewals are collected", || server.held(MemoryKind::Streams) > 0).await;
     may_read.notify_one();
     assert_eq!(read(response).await, Ok((RENEWALS.len(), None)));
 }
 
 #[tokio::test]
 async fn requests_of_a_stalled_stream_stay_charged() {
-    const REQUESTS: &[u8] = &[0; 60_000];
+    const REQUESTS: &[u8] = &[0; 16_000];
     let may_read = Arc::new(Notify::new());
     let has_read = Arc::new(Notify::new());
     let gate = may_read.clone();
@@ -180,7 +173,7 @@ async fn requests_of_a_stalled_stream_stay_charged() {
     });
     let server = serving_with(1, Router::new().route("/etcdserverpb.Watch/Watch", stalling)).await;
     let _open = call(&connect(&server).await, "etcdserverpb.Watch/Watch", REQUESTS, false).await;
-    let held = || server.http.limit.budget.used.bytes(BudgetKind::Requests);
+    let held = || server.held(MemoryKind::Streams);
     wait_until(60, "the requests are collected", || held() >= REQUESTS.len()).await;
     may_read.notify_one();
     has_read.notified().await;
@@ -189,8 +182,8 @@ async fn requests_of_a_stalled_stream_stay_charged() {
 
 #[tokio::test]
 async fn unread_tiny_frames_are_charged_by_payload_size() {
-    // More than `h2` buffers.
-    const FRAMES: usize = 20_000;
+    // More than `h2` buffers, and less than a narrow window.
+    const FRAMES: usize = 16_000;
     let may_read = Arc::new(Notify::new());
     let gate = may_read.clone();
     let late = post(async move |body: Body| {
@@ -203,8 +196,8 @@ async fn unread_tiny_frames_are_charged_by_payload_size() {
     for frame in 2..=FRAMES {
         out.send_data(Bytes::from_static(&[0]), frame == FRAMES).expect("it is connected");
     }
-    let held = || server.http.limit.budget.used.bytes(BudgetKind::Requests);
-    wait_until(60, "the frames are collected", || held() >= FRAMES).await;
+    let held = || server.held(MemoryKind::Streams);
+    wait_until(60, "the frames are collected", || held() >= FRAMES + (12 << 10)).await;
     assert!(held() <= 2 * FRAMES, "{} bytes", held());
     may_read.notify_one();
     assert_eq!(read(response).await, Ok((FRAMES, None)));
@@ -213,7 +206,7 @@ async fn unread_tiny_frames_are_charged_by_payload_size() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connection_survives_a_message_burst_while_handler_is_blocked() {
-    const FRAMES: usize = 20_000;
+    const FRAMES: usize = 16_000;
     let may_run = Arc::new(Notify::new());
     let gate = may_run.clone();
     let blocked = post(async move |body: Body| {
@@ -226,7 +219,7 @@ async fn connection_survives_a_message_burst_while_handler_is_blocked() {
     for frame in 2..=FRAMES {
         out.send_data(Bytes::from_static(&[0]), frame == FRAMES).expect("it is connected");
     }
-    let held = || server.http.limit.budget.used.bytes(BudgetKind::Requests);
+    let held = || server.held(MemoryKind::Streams);
     let collected = timeout(Duration::from_secs(60), wait_until(u64::MAX, "", || held() >= FRAMES * 3 / 4)).await;
     may_run.notify_one();
     collected.expect("the connection collects the frames");

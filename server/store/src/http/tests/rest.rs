@@ -48,18 +48,18 @@ async fn unread_events_and_lists_are_charged_and_time_out() {
         let server = serving_rest(1 << 20).await;
         let _reads_nothing = send(&server, request).await;
         sleep(Duration::from_secs(20)).await;
-        assert!(server.http.limit.budget.used.bytes(BudgetKind::Responses) > 0, "{request}");
+        assert!(server.held(MemoryKind::Responses) > 0, "{request}");
         wait_until(90, "it is cut off", || server.http.limit.connections().is_empty()).await;
-        assert_eq!(server.http.limit.budget.used.bytes(BudgetKind::Responses), 0);
+        assert_eq!(server.held(MemoryKind::Responses), 0);
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn write_response_over_budget_reports_unknown_outcome() {
-    let server = serving_rest(40 << 20).await;
+#[tokio::test]
+async fn response_to_a_write_is_delivered_even_beyond_the_limit() {
+    let server = serving_rest(LARGE).await;
     let txn = "POST /txn HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
-    let _reads_nothing = send(&server, txn).await;
-    wait_until(20, "it is charged", || server.http.limit.budget.used.bytes(BudgetKind::Http1) >= 40 << 20).await;
+    let mut occupied = server.http.limit.pool.account().empty(MemoryKind::Responses);
+    occupied.force(POOL_BYTES / 16 * 9);
     let response = read_all(&mut send(&server, txn).await).await;
-    assert!(response.starts_with("HTTP/1.1 504") && response.contains(r#""outcome":"unknown""#), "{response:.300}");
+    assert!(response.starts_with("HTTP/1.1 200") && response.len() > LARGE, "{response:.300}");
 }

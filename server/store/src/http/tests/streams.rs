@@ -58,12 +58,13 @@ async fn watches_and_locks_end_at_shutdown_without_delaying_it() {
     let watch = tokio::spawn(read(watch));
     sleep(Duration::from_secs(300)).await;
     assert!(!lock.is_finished() && !watch.is_finished());
-    assert_eq!(server.http.limit.budget.used.bytes(BudgetKind::Responses), 1 << 20, "one piece waits for the slow one");
+    assert_eq!(server.held(MemoryKind::Responses), 1 << 20, "one piece waits for the slow one");
+    let pool = server.http.limit.pool.clone();
     server.stop.send(()).expect("it serves");
     timeout(Duration::from_secs(1), server.serving).await.expect("it stops at once").expect("it does not panic");
     assert_eq!(lock.await.expect("no panic"), Ok((0, UNAVAILABLE)));
     assert_eq!(watch.await.expect("no panic"), Ok((EMPTY.len(), UNAVAILABLE)));
-    wait_until(1, "all tasks end", || server.http.limit.budget.used.bytes(BudgetKind::Streams) == 0).await;
+    wait_until(1, "all tasks end", || pool.stats(MemoryKind::Connections).used_bytes == 0).await;
 }
 
 #[tokio::test]
@@ -71,7 +72,7 @@ async fn shutdown_completes_a_large_response() {
     let server = serving_like_etcd().await;
     let client = connect(&server).await;
     let (response, _) = call(&client, "etcdserverpb.KV/Range", EMPTY, true).await;
-    wait_until(20, "the response has started", || server.http.limit.budget.used.bytes(BudgetKind::Responses) > 0).await;
+    wait_until(20, "the response has started", || server.held(MemoryKind::Responses) > 0).await;
     server.stop.send(()).expect("it serves");
     sleep(Duration::from_millis(300)).await;
     assert_eq!(read(response).await, Ok((LARGE, None)));
@@ -81,12 +82,15 @@ async fn shutdown_completes_a_large_response() {
 async fn cancelled_streams_release_their_memory() {
     let server = serving_like_etcd().await;
     let client = connect(&server).await;
+    let held = || server.held(MemoryKind::Streams) + server.held(MemoryKind::Connections);
+    wait_until(1, "it is admitted", || held() > 0).await;
+    let idle = held();
     for method in ["v3lockpb.Lock/Lock", "etcdserverpb.Watch/Watch", "v3electionpb.Election/Observe", "v3/kv/range"] {
         let (_response, mut out) = call(&client, method, EMPTY, true).await;
         sleep(Duration::from_secs(1)).await;
-        assert!(server.http.limit.budget.used.bytes(BudgetKind::Streams) > 0, "{method}");
+        assert!(held() > idle, "{method}");
         out.send_reset(Reason::CANCEL);
-        wait_until(1, method, || server.http.limit.budget.used.bytes(BudgetKind::Streams) == 0).await;
+        wait_until(1, method, || held() == idle).await;
     }
 }
 
@@ -97,27 +101,9 @@ async fn incomplete_request_times_out() {
     let _long = call(&client, "etcdserverpb.Watch/Watch", b"\0\0\x10\0\0", false).await;
     let _open = call(&client, "etcdserverpb.KV/Put", EMPTY, false).await;
     sleep(Duration::from_secs(25)).await;
-    assert_eq!(server.http.limit.budget.used.bytes(BudgetKind::Requests), (1 << 20) + 5);
-    wait_until(10, "both end", || server.http.limit.budget.used.bytes(BudgetKind::Streams) == 0).await;
-    assert_eq!(server.http.limit.budget.used.bytes(BudgetKind::Requests), 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn unread_responses_are_reset_sooner_under_memory_pressure() {
-    let server = serving_like_etcd().await;
-    let client = connect(&server).await;
-    let mut unread = Vec::new();
-    let held = || server.http.limit.budget.used.bytes(BudgetKind::Responses) / LARGE;
-    for _ in 0..4 {
-        unread.push(call(&client, "etcdserverpb.KV/Range", EMPTY, true).await.0);
-    }
-    assert_eq!(read(call(&client, "etcdserverpb.KV/Range", EMPTY, true).await.0).await, Ok((0, UNAVAILABLE)));
-    sleep(Duration::from_secs(20)).await;
-    assert_eq!(held(), 3);
-    wait_until(20, "all are reset", || held() == 0).await;
-    for response in unread {
-        assert_eq!(read(response).await, Err(Some(Reason::INTERNAL_ERROR)));
-    }
+    assert!(server.held(MemoryKind::Connections) > 1 << 20 && server.held(MemoryKind::Streams) > 0);
+    let have_ended = || server.held(MemoryKind::Streams) == 0 && server.held(MemoryKind::Connections) < 1 << 20;
+    wait_until(10, "both end", have_ended).await;
 }
 
 #[tokio::test(start_paused = true)]

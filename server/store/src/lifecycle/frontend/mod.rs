@@ -17,13 +17,14 @@ use super::certificates::validities;
 use super::host::CertSource;
 use super::listeners::ListenerKind;
 use super::settings::{BindError, Settings};
+use crate::api::etcd::message_bytes_max;
 use crate::api::{dialect, router, with_metrics};
 use crate::handle::Store;
 use crate::http::{AcceptorTls, AuthRequired, HostPolicy, HttpServer, Routes};
 use crate::observability::metrics::{MetricsExporter, RouteSet};
 use crate::observability::request_log::RequestLog;
 use crate::service::RequestObserver;
-use crate::service::memory::MemoryShares;
+use crate::service::memory::MemoryPool;
 use crate::util::address::Address;
 use crate::util::url::{Url, with_scheme};
 
@@ -57,12 +58,17 @@ impl Frontend {
     }
 
     /// Binds the listeners, which then serve the startup router, and sets the addresses that the node advertises.
-    pub(super) async fn bind(&mut self, settings: &mut Settings, is_migrating: bool) -> Result<(), BindError> {
+    pub(super) async fn bind(
+        &mut self,
+        settings: &mut Settings,
+        memory: &MemoryPool,
+        is_migrating: bool,
+    ) -> Result<(), BindError> {
         let sockets = bind_all(&settings.listeners, self.tls.as_ref()).await?;
         let hosts =
             HostPolicy::new(settings.own_hosts.clone(), settings.allowed_hosts.clone(), self.authentication.clone());
-        let memory = MemoryShares::of(settings.options.budgets.memory_bytes);
-        let http = || HttpServer::new(hosts, self.request_log.clone(), memory);
+        let bytes_max = message_bytes_max(&settings.options);
+        let http = || HttpServer::new(hosts, self.request_log.clone(), memory.clone(), bytes_max);
         self.servers = Servers::start(http, sockets, is_migrating);
         let bound = self.servers.api_urls();
         settings.node.api_addrs = match settings.advertise.take() {

@@ -12,6 +12,7 @@
 mod health;
 mod key_count;
 mod machine;
+mod memory;
 mod node;
 mod page;
 mod process;
@@ -97,6 +98,7 @@ impl Collector for MetricSources {
         let page = &mut MetricsPage::new(encoder);
         node::write(page, self.store.node())?;
         store::write(page, &self.store)?;
+        memory::write(page, self.store.memory().pool())?;
         health::write(page, &self.store)?;
         self.key_counter.write(page)?;
         if let Some(machine) = &self.machine {

@@ -25,7 +25,7 @@ use std::time::Duration;
 use quorate_kv::auth::Caller;
 
 pub(crate) use self::clients::{ConnectionCounters, TrackedConnection};
-pub(crate) use self::trace::{RequestTrace, body_arrived, body_awaited};
+pub(crate) use self::trace::{RequestTrace, body_arrived, body_awaited, memory_awaited};
 
 use self::clients::ClientStats;
 use self::slow::SlowLog;

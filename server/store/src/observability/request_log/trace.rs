@@ -56,6 +56,11 @@ pub(crate) fn body_awaited() {
     });
 }
 
+/// Records that this task's request has waited this long for the memory to read its body.
+pub(crate) fn memory_awaited(time: Duration) {
+    RequestTrace::current(|trace| trace.times.add(RequestPhase::Memory, time));
+}
+
 /// Records that the whole body of this task's request has arrived.
 pub(crate) fn body_arrived() {
     RequestTrace::current(|trace| {

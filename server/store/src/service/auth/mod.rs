@@ -39,6 +39,7 @@ pub use self::users::RootPassword;
 use self::login_throttle::LoginThrottle;
 use self::password::PasswordPool;
 use self::sessions::SessionCache;
+use super::memory::MemoryAccount;
 use super::origin::ClientOrigin;
 use super::{Error, Result, Service};
 use crate::tuning::REJECTION;
@@ -85,6 +86,10 @@ pub(super) struct CallerContext {
 impl CallerContext {
     pub(super) fn user(&self) -> Option<&str> {
         self.caller.as_ref()?.name()
+    }
+
+    pub(super) fn memory(&self) -> Option<&MemoryAccount> {
+        self.origin.memory.as_ref()
     }
 
     /// Whether both are authorized alike, wherever they connect from.

@@ -13,6 +13,7 @@ const REPORTED_MIN: Duration = Duration::from_micros(100);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequestPhase {
     Body,
+    Memory,
     Queue,
     Leader,
     LogSync,
@@ -37,6 +38,7 @@ pub struct PhaseTime {
 impl RequestPhase {
     pub(crate) const ALL: [Self; Self::Other as usize + 1] = [
         Self::Body,
+        Self::Memory,
         Self::Queue,
         Self::Leader,
         Self::LogSync,
@@ -64,6 +66,7 @@ impl RequestPhase {
     const fn describe(self) -> (&'static str, &'static str) {
         match self {
             Self::Body => ("body", "for its own body: the client or its network is slow"),
+            Self::Memory => ("memory", "for memory: other requests and responses held it; raise --memory-limit-mib"),
             Self::Queue => ("queue", "behind other writes: more arrive than the cluster can handle"),
             Self::Leader => ("leader", "for a leader: there was none, or it did not respond"),
             Self::LogSync => ("log_sync", "for the disk to sync the log"),

@@ -63,6 +63,8 @@ pub(super) struct MemberFacts {
     pub(super) round_trips_us: BTreeMap<NodeId, u64>,
     /// The longest recent time without CPU.
     pub(super) pause: Duration,
+    /// What a lack of memory has recently done to clients.
+    pub(super) memory_shortage: Option<String>,
     pub(super) is_full: bool,
     pub(super) is_too_slow: bool,
     /// Whether the member failed to apply in time what was committed at the query.

@@ -294,6 +294,13 @@ fn hints(facts: &ClusterFacts) -> Vec<HealthFinding> {
     for member in facts.members.iter().filter(|member| member.is_starved()) {
         hints.push(finding(Healthy, starved(member), CHECK_CPU));
     }
+    for member in &facts.members {
+        if let Some(shortage) = &member.memory_shortage {
+            let step = "If it lasts, raise that node's memory limit: see \"Limits\" in the manual. `quorate clients` \
+                        shows the busiest clients.";
+            hints.push(finding(Healthy, format!("At {}, {shortage}.", member.name), step));
+        }
+    }
     let older = facts.outdated();
     if !older.is_empty() {
         let reason =

@@ -44,6 +44,8 @@ pub(super) struct MemberReport {
     /// What the other members that respond have announced, if their disks are stalled.
     stalled_peers: Vec<(u64, SyncStatus)>,
     pause_us: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    memory_shortage: Option<String>,
     is_full: bool,
     space: Option<VolumeSpace>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -106,6 +108,7 @@ impl Service {
             sync: metrics.disk.map(sync_status),
             stalled_peers: disks.filter(|(_, sync)| sync.stalled).collect(),
             pause_us: micros(metrics.longest_pause),
+            memory_shortage: self.memory().pool().recent_shortage(),
             is_full: self.node.disk_full(),
             space,
             certificates,
@@ -271,6 +274,7 @@ impl MemberReports {
             sync: report.map_or_else(|| self.announced_sync(id), |report| report.sync),
             round_trips_us: round_trips.map(|(peer, round_trip_us)| (NodeId(*peer), *round_trip_us)).collect(),
             pause: Duration::from_micros(report.map_or(0, |report| report.pause_us)),
+            memory_shortage: report.and_then(|report| report.memory_shortage.clone()),
             is_indirect: self.is_indirect(id),
             is_full: report.map_or_else(|| cluster.disk_full.contains(&id), |report| report.is_full),
             is_too_slow: cluster.too_slow.contains(&id),

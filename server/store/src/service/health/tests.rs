@@ -17,7 +17,7 @@ const GIB: u64 = 1 << 30;
 /// One word per member, starting with the leader n1. `v`: voter, `l`: learner, `o`/`n`: voter only in the old/new part
 /// of a joint configuration. Suffixes: `x` unreachable, `u` not ready, `b` behind, `s` too slow, `d` diverged, `f`
 /// nearly full, `F` full, `m` in memory, `a`/`A` older version, `w` data lost, a digit: a member it cannot reach,
-/// `k`/`K` slow/very slow disk, `h` hung disk, `p` starved process, `i` reached only by others.
+/// `k`/`K` slow/very slow disk, `h` hung disk, `p` starved process, `i` reached only by others, `M` short of memory.
 fn cluster(words: &str) -> ClusterFacts {
     let mut facts = ClusterFacts { node: "n1".to_owned(), has_leader: true, ..ClusterFacts::default() };
     let mut old = BTreeSet::new();
@@ -49,6 +49,7 @@ fn cluster(words: &str) -> ClusterFacts {
             }),
             round_trips_us: BTreeMap::new(),
             pause: Duration::from_millis(if has('p') { 450 } else { 5 }),
+            memory_shortage: has('M').then(|| "requests wait".to_owned()),
             is_indirect: has('i'),
             is_full: has('F'),
             is_too_slow: has('s'),
@@ -195,6 +196,7 @@ fn quota_alarms_and_leadership_affect_health_status() {
         ),
         (ClusterFacts { missing: vec![missing], ..three() }, Healthy, "peer of n1, is not a member"),
         (three(), Healthy, "No backup"),
+        (cluster("v vM v"), Healthy, "At n2, requests wait."),
     ] {
         expect(&facts, verdict, part);
     }

@@ -1,23 +1,28 @@
 //! Puts, deletes, paged listings and history reads. Only operations that need the MVCC history start it.
 
-use quorate::{Consistency, View};
+use quorate::{Bytes, Consistency, View, Work};
 use quorate_core::StateRef;
 use quorate_kv::api::{DeleteRangeRequest, DeleteRangeResponse, Request, Response, TxnRequest, TxnResponse};
-use quorate_kv::{KeyRange, KvCommand, KvError, ListPage, Listing, PutCommand};
+use quorate_kv::{KeyRange, KvCommand, KvError, ListPage, Listing, PutCommand, Reserve, StoredValue};
 
+use crate::service::memory::{MemoryKind, Reserved, with_encoding};
 use crate::service::{Error, Executed, Idempotency, Result, Service};
 
 impl Service {
     /// Puts one key. A new lease gets its id here.
-    pub(crate) async fn put(&self, mut put: PutCommand, idempotency: &Idempotency) -> Result<Executed> {
+    pub(crate) async fn put(&self, mut put: PutCommand, idempotency: &Idempotency) -> Result<Reserved<Executed>> {
         put.request.check()?;
         if put.ttl_s != 0 {
             put.request.lease = Self::new_lease_id();
         }
-        if put.request.prev_kv && self.has_large_values(std::slice::from_ref(&put.request.key)).await {
-            return Ok(Box::pin(self.execute_heavy(KvCommand::Put(put), idempotency)).await?.value);
+        if !put.request.prev_kv {
+            return Ok(self.execute(&KvCommand::Put(put), idempotency).await?.into());
         }
-        self.execute(&KvCommand::Put(put), idempotency).await
+        let view = self.node.read(Consistency::Stale).await;
+        let len = view.and_then(|view| view.query(|state| quorate_kv::value_len(state, &put.request.key)));
+        // A node that cannot read rejects the write, too.
+        let response_bytes = put.request.key.len() + len.ok().flatten().unwrap_or(0);
+        Box::pin(self.execute_reserving(&KvCommand::Put(put), response_bytes, idempotency)).await
     }
 
     /// Deletes a range, as a transaction with one operation.
@@ -25,11 +30,14 @@ impl Service {
         &self,
         request: DeleteRangeRequest,
         idempotency: &Idempotency,
-    ) -> Result<DeleteRangeResponse> {
+    ) -> Result<Reserved<DeleteRangeResponse>> {
         let txn = TxnRequest { success: vec![Request::DeleteRange(request).into()], ..TxnRequest::default() };
-        let TxnResponse { header, mut responses, .. } = self.short_txn(txn, idempotency).await?.value;
+        let Reserved { value: TxnResponse { header, mut responses, .. }, memory } =
+            self.short_txn(txn, idempotency).await?;
         match responses.pop().and_then(|op| op.response) {
-            Some(Response::DeleteRange(response)) => Ok(DeleteRangeResponse { header, ..response }),
+            Some(Response::DeleteRange(response)) => {
+                Ok(Reserved { value: DeleteRangeResponse { header, ..response }, memory })
+            }
             _ => Err(Error::unexpected_response()),
         }
     }
@@ -39,45 +47,72 @@ impl Service {
         &self,
         consistency: Consistency,
         range: &KeyRange,
-        read: impl Fn(&dyn StateRef) -> Result<T, KvError> + Send + Sync + 'static,
-    ) -> Result<(u64, T)> {
-        self.scan_keys(consistency, range, move |state| quorate_kv::check_readable(state).and_then(|()| read(state)))
-            .await
+        read: impl Fn(&dyn StateRef, Reserve<'_>) -> Result<T, KvError> + Send + Sync + 'static,
+    ) -> Result<Reserved<(u64, T)>> {
+        let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
+            quorate_kv::check_readable(state)?;
+            read(state, reserve)
+        };
+        self.scan_keys(consistency, range, read).await
     }
 
-    /// Reads keys of `range` in a state that keeps a history. Also returns the state's revision.
+    /// Like [`Self::scan`], in a state that keeps a history.
     pub(crate) async fn scan_keys<T: Send + 'static>(
         &self,
         consistency: Consistency,
         range: &KeyRange,
-        read: impl Fn(&dyn StateRef) -> Result<T, KvError> + Send + Sync + 'static,
-    ) -> Result<(u64, T)> {
-        let view = self.view(consistency).await?;
-        self.permissions(&view)?.read(range)?;
-        self.scan(&view, read).await
+        read: impl Fn(&dyn StateRef, Reserve<'_>) -> Result<T, KvError> + Send + Sync + 'static,
+    ) -> Result<Reserved<(u64, T)>> {
+        self.scan(self.view(consistency).await?, range, read).await
     }
 
     /// Reads the next page at a revision that this node has applied. It runs on a blocking thread: back-to-back pages
     /// in the caller's task would delay other requests.
-    pub(crate) async fn continue_listing(&self, range: &KeyRange, listing: Listing) -> Result<ListPage> {
+    pub(crate) async fn continue_listing(&self, range: &KeyRange, listing: Listing) -> Result<Reserved<ListPage>> {
         let view = self.view(Consistency::Stale).await?;
-        self.permissions(&view)?.read(range)?;
-        let read = move |state: &dyn StateRef| listing.page(state);
-        let found = self.query_within(self.options.budgets.skip_inline(), u64::MAX, &view, read).await?;
-        Ok(found.expect("the number of tombstones is not limited").0?)
+        let store = self.clone();
+        let range = range.clone();
+        let read = move |view: &View, state: &dyn StateRef, reserve: Reserve<'_>| {
+            store.permissions(view)?.read(&range)?;
+            Ok(listing.page_within(state, reserve)?)
+        };
+        self.query_reserving(view.into(), self.options.budgets.skip_inline(), read).await
     }
 
-    /// Runs `read`, on a blocking thread if it takes long. Also returns the state's revision.
+    /// Reads keys of `range`, in `view` or in a later state. Also returns that state's revision.
     pub(crate) async fn scan<T: Send + 'static>(
         &self,
-        view: &View,
-        read: impl Fn(&dyn StateRef) -> Result<T, KvError> + Send + Sync + 'static,
-    ) -> Result<(u64, T)> {
-        let read = move |state: &dyn StateRef| match read(state) {
-            Ok(found) => Ok((quorate_kv::revision(state), found)),
-            Err(KvError::Compacted) => Err(Error::Compacted { oldest: quorate_kv::compacted(state) }),
-            Err(error) => Err(error.into()),
+        view: View,
+        range: &KeyRange,
+        read: impl Fn(&dyn StateRef, Reserve<'_>) -> Result<T, KvError> + Send + Sync + 'static,
+    ) -> Result<Reserved<(u64, T)>> {
+        let store = self.clone();
+        let range = range.clone();
+        let read = move |view: &View, state: &dyn StateRef, reserve: Reserve<'_>| {
+            store.permissions(view)?.read(&range)?;
+            match read(state, reserve) {
+                Ok(found) => Ok((quorate_kv::revision(state), found)),
+                Err(KvError::Compacted) => Err(Error::Compacted { oldest: quorate_kv::compacted(state) }),
+                Err(error) => Err(error.into()),
+            }
         };
-        self.query(view, read).await?
+        self.query_reserving(view.into(), Work::default(), read).await
+    }
+
+    /// Reads the current value of a key in `view`, in which the caller may read it, or in a later state. Also returns
+    /// that state's revision.
+    pub(crate) async fn get_stored(&self, view: View, key: &Bytes) -> Result<Reserved<(u64, Option<StoredValue>)>> {
+        let mut memory = self.memory().empty(MemoryKind::Responses);
+        let found = view.query(|state| {
+            let found = quorate_kv::stored_within(state, key, None, &mut |bytes| memory.try_grow(with_encoding(bytes)));
+            found.map(|found| (quorate_kv::revision(state), found))
+        })?;
+        if found != Err(KvError::TooLarge) {
+            return Ok(Reserved { value: found?, memory: Some(memory) });
+        }
+        let range = KeyRange::Key(key.clone());
+        let key = key.clone();
+        Box::pin(self.scan(view, &range, move |state, reserve| quorate_kv::stored_within(state, &key, None, reserve)))
+            .await
     }
 }

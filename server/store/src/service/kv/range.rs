@@ -5,11 +5,11 @@ use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use prost::Message as _;
 use quorate::{Bytes, Consistency, StateRef, View, Work};
 use quorate_kv::api::{RangeRequest, RangeResponse, ResponseHeader};
-use quorate_kv::{KeyRange, MeasuredRange, RangeStream, RemainingCount, Reserve};
+use quorate_kv::{KeyRange, KvError, MeasuredRange, RangeStream, RemainingCount, Reserve};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::scans::ScanConsumer;
-use crate::service::memory::{PoolPressure, Reserved};
+use super::scans::ScanView;
+use crate::service::memory::{MemoryKind, Reserved, with_encoding};
 use crate::service::{Error, Result, Service};
 use crate::tuning::SCAN;
 
@@ -21,8 +21,6 @@ pub(crate) enum RangeOutput {
         head: RangeResponse,
         chunks_bytes: u64,
         chunks: BoxStream<'static, Result<Bytes>>,
-        /// The pressure on the pool in which the chunks are reserved.
-        demand: PoolPressure,
     },
 }
 
@@ -36,16 +34,13 @@ enum ChunkSource {
 
 enum RangeScan {
     Whole(RangeResponse),
-    Large(Box<MeasuredRange>),
+    /// With the view in which it was measured.
+    Large(Box<(MeasuredRange, View)>),
 }
 
 impl Service {
-    pub(crate) fn range(&self, request: RangeRequest) -> impl Future<Output = Result<Reserved<RangeResponse>>> {
-        self.range_for(ScanConsumer::Request, request)
-    }
-
-    pub(crate) async fn range_for(&self, reader: ScanConsumer, range: RangeRequest) -> Result<Reserved<RangeResponse>> {
-        match self.read_range(reader, range, usize::MAX).await? {
+    pub(crate) async fn range(&self, request: RangeRequest) -> Result<Reserved<RangeResponse>> {
+        match self.read_range(request, usize::MAX).await? {
             RangeOutput::Whole(response) => Ok(response),
             RangeOutput::Chunked { .. } => Err(Error::unexpected_response()),
         }
@@ -53,64 +48,83 @@ impl Service {
 
     /// For callers that can send chunks. A large response then needs little memory, unless it is sorted or filtered.
     pub(crate) async fn range_chunked(&self, request: RangeRequest) -> Result<RangeOutput> {
-        self.read_range(ScanConsumer::Request, request, self.options.budgets.unchunked_range_bytes()).await
+        self.read_range(request, self.options.budgets.unchunked_range_bytes()).await
     }
 
-    async fn read_range(
-        &self,
-        reader: ScanConsumer,
-        mut request: RangeRequest,
-        whole_bytes_max: usize,
-    ) -> Result<RangeOutput> {
+    async fn read_range(&self, mut request: RangeRequest, whole_bytes_max: usize) -> Result<RangeOutput> {
         let (key_range, consistency) = self.prepare_range(&mut request)?;
         let view = self.view(consistency).await?;
         self.permissions(&view)?.read(&key_range)?;
-        let header = Some(self.header_of(&view)?);
-        if request.range_end.is_empty() && request.revision <= 0 {
-            let found = view
-                .query(|state| quorate_kv::check_readable(state).and_then(|()| quorate_kv::range(state, &request)))??;
-            return Ok(RangeOutput::Whole(RangeResponse { header, ..found }.into()));
+        if request.range_end.is_empty()
+            && request.revision <= 0
+            && let Some(found) = self.try_get(&view, &request)?
+        {
+            return Ok(RangeOutput::Whole(found));
         }
+        Box::pin(self.scan_range(view, request, key_range, whole_bytes_max)).await
+    }
+
+    /// Reads one current key without a scan; `None` if that needs waiting for memory.
+    fn try_get(&self, view: &View, request: &RangeRequest) -> Result<Option<Reserved<RangeResponse>>> {
+        let header = Some(self.header_of(view)?);
+        let mut memory = self.memory().empty(MemoryKind::Responses);
+        let found = view.query(|state| {
+            quorate_kv::check_readable(state)?;
+            quorate_kv::range_within(state, request, &mut |bytes| memory.try_grow(with_encoding(bytes)))
+        })?;
+        match found {
+            Err(KvError::TooLarge) => Ok(None),
+            found => Ok(Some(Reserved { value: RangeResponse { header, ..found? }, memory: Some(memory) })),
+        }
+    }
+
+    async fn scan_range(
+        &self,
+        view: View,
+        request: RangeRequest,
+        key_range: KeyRange,
+        whole_bytes_max: usize,
+    ) -> Result<RangeOutput> {
         let page = (request.limit > 0).then(|| request.clone());
         let earlier = page.as_ref().and_then(|page| self.page_counts.take(page));
         let whole_bytes_max =
             if request.is_in_key_order() && !request.range_end.is_empty() { whole_bytes_max } else { usize::MAX };
-        let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
+        let store = self.clone();
+        let permitted = key_range.clone();
+        let read = move |view: &View, state: &dyn StateRef, reserve: Reserve<'_>| {
+            store.permissions(view)?.read(&permitted)?;
             quorate_kv::check_readable(state)?;
+            let header = Some(store.header_of(view)?);
             let mut is_large = false;
             let found = quorate_kv::range_page(state, &request, earlier.as_ref(), &mut |bytes| {
                 is_large |= bytes > whole_bytes_max;
                 !is_large && reserve(bytes)
             });
-            Ok(if is_large {
-                RangeScan::Large(Box::new(RangeStream::measure(state, &request, earlier.as_ref())?))
-            } else {
-                RangeScan::Whole(found?)
-            })
+            if is_large {
+                let mut measured = RangeStream::measure(state, &request, earlier.as_ref())?;
+                measured.head.header = header;
+                return Ok(RangeScan::Large(Box::new((measured, view.clone()))));
+            }
+            if found == Err(KvError::TooLarge) {
+                reserve(quorate_kv::range_bytes(state, &request, whole_bytes_max.min(store.result_bytes_max())));
+            }
+            Ok(RangeScan::Whole(RangeResponse { header, ..found? }))
         };
-        let Reserved { value, memory } = Box::pin(self.query_reserving(reader, Work::default(), &view, read)).await?;
+        let Reserved { value, memory } = self.query_reserving(view.into(), Work::default(), read).await?;
         Ok(match value {
-            RangeScan::Whole(found) => {
-                let value = RangeResponse { header, ..found };
+            RangeScan::Whole(value) => {
                 self.page_counts.insert(page.and_then(|page| RemainingCount::after(&page, &value)));
                 RangeOutput::Whole(Reserved { value, memory })
             }
-            RangeScan::Large(measured) => {
-                let MeasuredRange { head, kvs_bytes, keys, remaining, .. } = *measured;
+            RangeScan::Large(large) => {
+                let (MeasuredRange { head, kvs_bytes, keys, remaining, .. }, view) = *large;
                 self.page_counts.insert(remaining);
-                let encode =
-                    |chunk: RangeResponse| RangeResponse { kvs: chunk.kvs, ..RangeResponse::default() }.encode_to_vec();
                 let pin = self.pinned_views.clone().try_acquire_owned();
                 SCAN.pinned_views_max.record(pin.is_err());
                 let source =
                     pin.map_or(ChunkSource::Newest(Consistency::Stale), |pin| ChunkSource::Pinned(Box::new(view), pin));
-                let chunks = self.clone().chunks(keys, key_range, source, encode).map_ok(Bytes::from_owner);
-                RangeOutput::Chunked {
-                    head: RangeResponse { header, ..head },
-                    chunks_bytes: kvs_bytes,
-                    chunks: chunks.boxed(),
-                    demand: self.scans.demand(),
-                }
+                let chunks = self.clone().chunks(keys, key_range, source, encode_keys).map_ok(into_bytes);
+                RangeOutput::Chunked { head, chunks_bytes: kvs_bytes, chunks: chunks.boxed() }
             }
         })
     }
@@ -154,22 +168,40 @@ impl Service {
                 let (view, source) = match source {
                     // This node has applied the revision of the first chunk.
                     ChunkSource::Newest(consistency) => {
-                        (store.view(consistency).await?, ChunkSource::Newest(Consistency::Stale))
+                        (store.view(consistency).await?.into(), ChunkSource::Newest(Consistency::Stale))
                     }
-                    ChunkSource::Pinned(view, pin) => (View::clone(&view), ChunkSource::Pinned(view, pin)),
+                    ChunkSource::Pinned(view, pin) => (ScanView::pinned(&view), ChunkSource::Pinned(view, pin)),
                 };
-                store.permissions(&view)?.read(&key_range)?;
                 let header = store.header(0);
-                let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
+                let caller = store.clone();
+                let read = move |view: &View, state: &dyn StateRef, reserve: Reserve<'_>| {
+                    caller.permissions(view)?.read(&key_range)?;
                     quorate_kv::check_readable(state)?;
-                    let (mut chunk, rest) = rest.next(state, bytes_max, reserve)?;
+                    let found = rest.next(state, bytes_max, reserve);
+                    if matches!(found, Err(KvError::TooLarge)) {
+                        // A chunk ends with the value that reaches its limit.
+                        reserve(bytes_max.saturating_add(caller.options.request_bytes_max));
+                    }
+                    let (mut chunk, rest) = found?;
                     chunk.header = chunk.header.map(|at| ResponseHeader { revision: at.revision, ..header });
                     Ok((finish(chunk), rest))
                 };
-                let found = Box::pin(store.query_reserving(ScanConsumer::Stream, skip_inline, &view, read)).await?;
+                let found = Box::pin(store.query_reserving(view, skip_inline, read)).await?;
                 let Reserved { value: (value, rest), memory } = found;
                 Ok(Some((Reserved { value, memory }, rest.map(|rest| (rest, source)))))
             }
         })
     }
+}
+
+fn encode_keys(chunk: RangeResponse) -> Vec<u8> {
+    RangeResponse { kvs: chunk.kvs, ..RangeResponse::default() }.encode_to_vec()
+}
+
+/// An encoded chunk, which keeps only the memory that it still needs.
+fn into_bytes(mut chunk: Reserved<Vec<u8>>) -> Bytes {
+    if let Some(memory) = &mut chunk.memory {
+        memory.shrink(chunk.value.len());
+    }
+    Bytes::from_owner(chunk)
 }

@@ -1,186 +1,210 @@
 //! Admission control for reads whose size is not known in advance.
 //!
 //! ```text
-//! attempt   runs on             reads up to   memory
-//! inline    the caller's task   one step      bounded by the work
-//! short     8 threads           32 steps      bounded by the work
-//! long      4 threads           everything    reserved as it grows
+//! stage     runs on             reads up to
+//! inline    the caller's task   one step
+//! short     8 threads           32 steps
+//! long      4 threads           everything
 //! ```
 //!
-//! Each attempt starts over. A small read thus needs no thread, waits for no large read, and blocks at most a step.
+//! Each stage starts over. A small read thus needs no thread, waits for no large read, and blocks at most a step.
+//!
+//! A read reserves memory as its result grows, before it loads the values. If that fails, it measures its result, waits
+//! for that much, and restarts. If it fails again, it waits for all that it can get, so it restarts at most twice.
+//!
+//! A view pins layers of the store in memory. So a read that waits, for memory or for a thread, drops its view, and
+//! continues in the node's newest state. That state is at least as recent, so the read keeps its consistency.
+//! Only a read that its caller ties to one state keeps its view.
 
 use std::any::Any;
+use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
+use futures_util::future::poll_immediate;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
-use quorate::{MeteredState, ReadError, Reason, StateRef, View, Work};
+use quorate::{Consistency, MeteredState, ReadError, Reason, StateRef, View, Work};
+use quorate_core::probe;
 use quorate_kv::Reserve;
 
 use crate::service::limiter::WorkLimiter;
-use crate::service::memory::{MemoryPool, PoolPressure, Reservation, Reserved};
+use crate::service::memory::{MemoryKind, Reservation, Reserved, Shortage, with_encoding, without_encoding};
 use crate::service::{Error, RequestPhase, Result, Service};
-use crate::tuning::{REJECTION, SCAN};
+use crate::tuning::SCAN;
 
 /// How many long scans run at a time.
 const LONG_THREADS_MAX: usize = 4;
-/// How long the large response to a write waits for memory.
-const WRITE_MEMORY_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often a read restarts for lack of memory.
+const RESTARTS_MAX: u32 = 2;
 
-/// A read's result without its type, so that the attempts are compiled once and not for every read.
+/// A read's result without its type, so that the stages are compiled once and not for every read.
 type ScanResult = Box<dyn Any + Send>;
-type SmallRead = dyn Fn(&dyn StateRef) -> ScanResult + Send + Sync;
-type ReservingRead<T> = dyn Fn(&dyn StateRef, Reserve<'_>) -> T + Send + Sync;
+type ErasedRead = dyn Fn(&View, &dyn StateRef, Reserve<'_>) -> Result<ScanResult> + Send + Sync;
 
-/// The concurrency and memory limits for scans.
+/// The concurrency limits for scans.
 pub(crate) struct ScanLimits {
     short: WorkLimiter,
     long: WorkLimiter,
     /// For scans of the whole store, which would hold the permits of long reads for minutes.
     full: WorkLimiter,
-    memory: MemoryPool,
 }
 
 impl ScanLimits {
-    pub(crate) fn new(memory_bytes: usize) -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             short: WorkLimiter::tuned(SCAN.short_threads_max),
             long: WorkLimiter::new(LONG_THREADS_MAX),
             full: WorkLimiter::new(1),
-            memory: MemoryPool::new(memory_bytes),
         }
-    }
-
-    /// Reports whether reads are waiting for memory.
-    pub(super) fn demand(&self) -> PoolPressure {
-        self.memory.empty().pressure()
     }
 }
 
-/// Who waits for a read.
-#[derive(Clone, Copy)]
-pub(crate) enum ScanConsumer {
-    /// Consumes the result promptly. The permit is held until then, or results would pile up in a busy runtime.
-    Request,
-    /// May not be polled for long, because its client does not read. The permit is released after the read.
-    Stream,
+/// The state that a scan reads.
+pub(crate) struct ScanView {
+    /// `None` while the scan waits.
+    view: Option<View>,
+    is_pinned: bool,
+}
+
+impl From<View> for ScanView {
+    fn from(view: View) -> Self {
+        Self { view: Some(view), is_pinned: false }
+    }
+}
+
+impl ScanView {
+    /// For a read that no later state can serve.
+    pub(super) fn pinned(view: &View) -> Self {
+        Self { view: Some(view.clone()), is_pinned: true }
+    }
+
+    fn release(&mut self) {
+        if !self.is_pinned {
+            self.view = None;
+        }
+    }
+
+    async fn get(&mut self, store: &Service) -> Result<&View, ReadError> {
+        let view = match self.view.take() {
+            Some(view) => view,
+            None => store.node.read(Consistency::Stale).await?,
+        };
+        Ok(self.view.insert(view))
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Inline,
+    Short,
+    Long,
+}
+
+/// A read, and what it needs in each stage.
+#[derive(Clone)]
+struct Scan {
+    read: Arc<ErasedRead>,
+    /// Work that is charged to it besides the rows that it reads.
+    other: Work,
+    /// The most tombstones that it may skip.
+    removed_max: u64,
+}
+
+/// How an attempt ends.
+enum Attempt {
+    Finished(Result<Reserved<ScanResult>>),
+    /// It exceeds the limit of its stage. The reservation goes to the next one.
+    TooLong(Reservation),
+    /// A reservation of `denied` bytes has failed, and the whole result needs about `needed`.
+    NoMemory {
+        denied: usize,
+        needed: usize,
+    },
+}
+
+impl Scan {
+    fn attempt(&self, view: &View, limit: Option<Work>, mut memory: Reservation) -> Result<Attempt, ReadError> {
+        let mut needed = 0;
+        let mut denied = None;
+        let mut reserve = |bytes| {
+            needed = needed.max(with_encoding(bytes));
+            // It grows in steps, so that few keys take the pool's lock.
+            let mut grow =
+                || needed <= memory.bytes() || memory.try_grow(needed + needed / 4) || memory.try_grow(needed);
+            if denied.is_none() && !grow() {
+                denied = Some(needed);
+            }
+            denied.is_none()
+        };
+        let found = match limit {
+            None => view.query_bounded(self.removed_max, |state| (self.read)(view, state, &mut reserve))?,
+            Some(limit) => {
+                let within = |state: &dyn StateRef| {
+                    let metered = MeteredState::new(state, limit);
+                    let mut reserve = |bytes| !metered.is_exhausted() && reserve(bytes);
+                    let found = metered.charge(self.other).then(|| (self.read)(view, &metered, &mut reserve));
+                    found.filter(|_| !metered.is_exhausted())
+                };
+                view.query_bounded(limit.rows.min(self.removed_max), within)?.flatten()
+            }
+        };
+        Ok(match (found, denied) {
+            (None, _) => Attempt::TooLong(memory),
+            (Some(_), Some(denied)) => Attempt::NoMemory { denied, needed },
+            (Some(found), None) => {
+                memory.shrink(needed);
+                Attempt::Finished(found.map(|value| Reserved { value, memory: Some(memory) }))
+            }
+        })
+    }
 }
 
 fn downcast<T: 'static>(result: ScanResult) -> T {
     *result.downcast().expect("a scan returns the result of its own read")
 }
 
-/// The memory for a result plus its protobuf or JSON encoding.
-fn with_encoding(bytes: usize) -> usize {
-    bytes.saturating_mul(5) / 2
-}
-
-/// The reservation for the next attempt: a multiple of the need, to keep attempts few. The whole pool, which one slow
-/// client can hold up, is requested only for a read known to need most of it.
-fn next_reservation(needed: usize, pool_bytes: usize) -> usize {
-    if needed > pool_bytes / 4 * 3 { pool_bytes } else { (needed * 4).min(needed + (pool_bytes - needed) / 2) }
-}
-
 impl Service {
-    /// Runs a read whose result is small.
+    /// Runs a read whose result is small, in this very state.
     pub(crate) async fn query<T: Send + 'static>(
         &self,
         view: &View,
         read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
-    ) -> Result<T, ReadError> {
-        let found = self.query_within(Work::default(), u64::MAX, view, read).await?;
-        Ok(found.expect("the number of tombstones is not limited").0)
+    ) -> Result<T> {
+        let read = move |_: &View, state: &dyn StateRef, _: Reserve<'_>| Ok(read(state));
+        Ok(self.query_reserving(ScanView::pinned(view), Work::default(), read).await?.value)
     }
 
-    /// Also charges `other` work, and returns whether the read was long. `None` beyond `removed_max` tombstones.
+    /// Runs a read whose result is small, and charges it `other` work. Also returns whether the read was long. `None`
+    /// beyond `removed_max` tombstones.
     pub(super) async fn query_within<T: Send + 'static>(
         &self,
+        view: View,
         other: Work,
         removed_max: u64,
-        view: &View,
-        read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
-    ) -> Result<Option<(T, bool)>, ReadError> {
-        let read: Arc<SmallRead> = Arc::new(move |state| Box::new(read(state)));
-        let found = self.scan_within(other, removed_max, view, read).await?;
-        Ok(found.map(|(result, is_long)| (downcast(result), is_long)))
+        read: impl Fn(&View, &dyn StateRef) -> Result<T> + Send + Sync + 'static,
+    ) -> Result<Option<(T, bool)>> {
+        let read: Arc<ErasedRead> = Arc::new(move |view, state, _| Ok(Box::new(read(view, state)?)));
+        let found = self.run_scan(view.into(), Scan { read, other, removed_max }).await?;
+        Ok(found.map(|(result, stage)| (downcast(result.value), stage == Stage::Long)))
     }
 
-    async fn scan_within(
-        &self,
-        other: Work,
-        removed_max: u64,
-        view: &View,
-        read: Arc<SmallRead>,
-    ) -> Result<Option<(ScanResult, bool)>, ReadError> {
-        let first = read.clone();
-        let first: Arc<ReservingRead<_>> = Arc::new(move |state, _| first(state));
-        if let Some(found) = self.try_short_scan(ScanConsumer::Stream, other, removed_max, view, first).await? {
-            return Ok(Some((found, false)));
-        }
-        let long = move |view: &View| view.query_bounded(removed_max, &*read);
-        Ok(self.on_thread(&self.scans.long, ScanConsumer::Stream, view, long).await?.map(|found| (found, true)))
-    }
-
-    /// Runs a read whose result may be large. `read` must reserve memory before using it, and stop if that fails.
+    /// Runs a read whose result may be large. `read` gets a view and its metered state, and must check the caller's
+    /// permissions in that view. It must reserve memory before using it. If that fails, it must stop, and should call
+    /// `reserve` once more with the size of its whole result.
     pub(crate) async fn query_reserving<T: Send + 'static>(
         &self,
-        consumer: ScanConsumer,
+        view: ScanView,
         other: Work,
-        view: &View,
-        read: impl Fn(&dyn StateRef, Reserve<'_>) -> Result<T> + Send + Sync + 'static,
+        read: impl Fn(&View, &dyn StateRef, Reserve<'_>) -> Result<T> + Send + Sync + 'static,
     ) -> Result<Reserved<T>> {
-        let read: Arc<ReservingRead<Result<ScanResult>>> =
-            Arc::new(move |state, reserve| Ok(Box::new(read(state, reserve)?)));
-        Ok(self.scan_reserving(consumer, other, view, read).await?.map(downcast))
+        let read: Arc<ErasedRead> = Arc::new(move |view, state, reserve| Ok(Box::new(read(view, state, reserve)?)));
+        let found = self.run_scan(view, Scan { read, other, removed_max: u64::MAX }).await?;
+        Ok(found.expect("the number of tombstones is not limited").0.map(downcast))
     }
 
-    async fn scan_reserving(
-        &self,
-        consumer: ScanConsumer,
-        other: Work,
-        view: &View,
-        read: Arc<ReservingRead<Result<ScanResult>>>,
-    ) -> Result<Reserved<ScanResult>> {
-        if let Some(found) = self.try_short_scan(consumer, other, u64::MAX, view, read.clone()).await? {
-            return found.map(Reserved::from);
-        }
-        let pool = &self.scans.memory;
-        let mut memory = pool.empty();
-        let least = with_encoding(self.options.budgets.batch().bytes as usize);
-        loop {
-            let read = read.clone();
-            let attempt = move |state: &dyn StateRef| {
-                let mut needed = 0;
-                let mut fits = true;
-                let found = read(state, &mut |bytes| {
-                    needed = needed.max(with_encoding(bytes));
-                    let held = memory.bytes();
-                    let mut grow = || memory.try_grow(needed + needed / 16) || memory.try_grow(needed);
-                    fits = fits && (needed <= held || grow());
-                    fits
-                });
-                memory.shrink(needed);
-                if fits { Ok(found.map(|value| Reserved { value, memory: Some(memory) })) } else { Err(needed) }
-            };
-            let scan = self.on_thread(&self.scans.long, ScanConsumer::Stream, view, |view| view.query(attempt));
-            let needed = match scan.await? {
-                Ok(found) => return found,
-                Err(needed) => needed,
-            };
-            if needed > pool.bytes() {
-                return Err(Error::ResponseTooLarge { bytes_max: pool.bytes() / 5 * 2 });
-            }
-            let reserved = pool.reserve(next_reservation(needed.max(least), pool.bytes()));
-            let reserved = Runtime::timeout(REJECTION.read_memory_timeout.get(), reserved).await;
-            REJECTION.read_memory_timeout.record(reserved.is_err());
-            memory = reserved.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
-        }
-    }
-
-    /// Reserves memory for a write's response, with a short timeout: the write is applied, so it is sent regardless.
-    pub(crate) async fn reserve_response(&self, bytes: usize) -> Option<Reservation> {
-        Runtime::timeout(WRITE_MEMORY_TIMEOUT, self.scans.memory.reserve(with_encoding(bytes))).await.ok()
+    /// The size of the largest result that fits into this node's memory.
+    pub(crate) fn result_bytes_max(&self) -> usize {
+        without_encoding(self.memory().pool().size().reservation_max())
     }
 
     /// Scans the whole store.
@@ -189,58 +213,79 @@ impl Service {
         view: &View,
         read: impl FnOnce(&dyn StateRef) -> T + Send + 'static,
     ) -> Result<T, ReadError> {
-        self.on_thread(&self.scans.full, ScanConsumer::Stream, view, |view| view.query(read)).await
+        self.on_thread(&self.scans.full, &mut ScanView::pinned(view), |view| view.query(read)).await
     }
 
-    /// The first two attempts; `None` if the read is longer. A reservation fails only once the result is discarded.
-    async fn try_short_scan<T: Send + 'static>(
-        &self,
-        consumer: ScanConsumer,
-        other: Work,
-        removed_max: u64,
-        view: &View,
-        read: Arc<ReservingRead<T>>,
-    ) -> Result<Option<T>, ReadError> {
-        let within = move |view: &View, limit: Work| {
-            let found = view.query_bounded(limit.rows.min(removed_max), |state| {
-                let metered = MeteredState::new(state, limit);
-                let found = metered.charge(other).then(|| read(&metered, &mut |_| !metered.is_exhausted()));
-                found.filter(|_| !metered.is_exhausted())
-            });
-            found.map(Option::flatten)
-        };
+    /// Returns the result and the stage that found it; `None` beyond the limit of tombstones.
+    async fn run_scan(&self, mut view: ScanView, scan: Scan) -> Result<Option<(Reserved<ScanResult>, Stage)>> {
         let budgets = self.options.budgets;
-        if let Some(found) = within(view, budgets.step)? {
-            return Ok(Some(found));
+        let mut memory = self.memory().empty(MemoryKind::Responses);
+        let mut stage = Stage::Inline;
+        let mut restarts = 0;
+        loop {
+            let attempt = if stage == Stage::Inline {
+                scan.attempt(view.get(self).await?, Some(budgets.step), memory)?
+            } else {
+                let is_short = stage == Stage::Short;
+                let limiter = if is_short { &self.scans.short } else { &self.scans.long };
+                let limit = is_short.then(|| budgets.short_scan());
+                let scan = scan.clone();
+                Box::pin(self.on_thread(limiter, &mut view, move |view| scan.attempt(view, limit, memory))).await?
+            };
+            memory = match attempt {
+                Attempt::Finished(found) => return Ok(Some((found?, stage))),
+                Attempt::TooLong(_) if stage == Stage::Long => return Ok(None),
+                Attempt::TooLong(memory) => {
+                    stage = if stage == Stage::Inline { Stage::Short } else { Stage::Long };
+                    memory
+                }
+                Attempt::NoMemory { denied, needed } => {
+                    view.release();
+                    restarts += 1;
+                    Box::pin(self.reserve_for_restart(restarts, denied, needed)).await?
+                }
+            };
         }
-        let read = move |view: &View| within(view, budgets.short_scan());
-        Box::pin(self.on_thread(&self.scans.short, consumer, view, read)).await
     }
 
-    /// The permit is held at least until the read ends, even if the caller is cancelled.
+    async fn reserve_for_restart(&self, restart: u32, denied: usize, needed: usize) -> Result<Reservation> {
+        let pool = self.memory().pool();
+        let bytes_max = pool.size().reservation_max();
+        if denied > bytes_max || restart > RESTARTS_MAX {
+            pool.record(MemoryKind::Responses, Shortage::TooLarge);
+            return Err(Error::ResponseTooLarge { bytes_max: without_encoding(denied.min(bytes_max)) });
+        }
+        probe!("memory: a read restarts a second time", restart == RESTARTS_MAX);
+        // The measured size may be too high, and the result may grow until the restart.
+        let bytes = if restart < RESTARTS_MAX {
+            denied..=needed.saturating_add(needed / 8)
+        } else {
+            needed.min(bytes_max)..=bytes_max
+        };
+        self.reserve(MemoryKind::Responses, bytes).await
+    }
+
+    /// The permit is held until the read ends, even if the caller is cancelled.
     async fn on_thread<T: Send + 'static>(
         &self,
         limiter: &WorkLimiter,
-        consumer: ScanConsumer,
-        view: &View,
+        view: &mut ScanView,
         read: impl FnOnce(&View) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, ReadError> {
         let _timer = self.timer(RequestPhase::Scan);
-        let permit = limiter.acquire().await;
-        let view = view.clone();
-        let found =
-            Runtime::spawn_blocking(move || (read(&view), matches!(consumer, ScanConsumer::Request).then_some(permit)));
-        found.await.map_err(|error| ReadError(Reason::Failed(format!("the read failed: {error}"))))?.0
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_read_waits_for_the_whole_pool_only_if_it_needs_most_of_it() {
-        let reservations = std::iter::successors(Some(2), |got| (*got < 240).then(|| next_reservation(got + 1, 240)));
-        assert_eq!(Vec::from_iter(reservations), [2, 12, 52, 146, 193, 240]);
+        let mut acquiring = pin!(limiter.acquire());
+        let permit = match poll_immediate(&mut acquiring).await {
+            Some(permit) => permit,
+            None => {
+                view.release();
+                acquiring.await
+            }
+        };
+        let view = view.get(self).await?.clone();
+        let found = Runtime::spawn_blocking(move || {
+            let _permit = permit;
+            read(&view)
+        });
+        found.await.map_err(|error| ReadError(Reason::Failed(format!("the read failed: {error}"))))?
     }
 }

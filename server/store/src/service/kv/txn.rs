@@ -3,18 +3,23 @@
 
 use std::sync::Arc;
 
-use quorate::{Bytes, Consistency, Reason, StateRef, Work};
+use quorate::{Consistency, Reason, StateRef, View, Work};
 use quorate_core::probe;
 use quorate_kv::api::{Request, RequestOp, TxnRequest, TxnResponse};
 use quorate_kv::{KvCommand, KvError, KvOutcome, Reserve};
 
-use super::scans::ScanConsumer;
 use crate::service::memory::Reserved;
 use crate::service::{Error, Executed, Idempotency, Result, Service};
 use crate::tuning::REJECTION;
 
 /// How a transaction reads: [`quorate_kv::read_txn_within`], or with a further limit.
 type TxnReadFn = fn(&dyn StateRef, &TxnRequest, Reserve<'_>) -> Result<TxnResponse, KvError>;
+
+/// What a writing transaction costs, as far as this node knows.
+struct TxnCost {
+    is_heavy: bool,
+    response_bytes: usize,
+}
 
 impl Service {
     /// A transaction of etcd's API.
@@ -50,15 +55,15 @@ impl Service {
         if request.only_reads() && !idempotency.has_key() {
             return Box::pin(self.read_txn(request, read)).await;
         }
-        let (is_heavy, request) = if request.is_small() {
-            (self.has_large_values(&returned_keys(&request)).await, request)
+        let (TxnCost { is_heavy, response_bytes }, request) = if has_only_single_keys(&request) {
+            (TxnCost { is_heavy: false, response_bytes: self.returned_bytes(&request).await }, request)
         } else {
             Box::pin(self.measure(request, idempotency)).await?
         };
         let Reserved { value: Executed { revision, outcome, .. }, memory } = if is_heavy {
-            Box::pin(self.execute_heavy(KvCommand::Txn(request), idempotency)).await?
+            Box::pin(self.execute_heavy(KvCommand::Txn(request), response_bytes, idempotency)).await?
         } else {
-            self.execute(&KvCommand::Txn(request), idempotency).await?.into()
+            self.execute_reserving(&KvCommand::Txn(request), response_bytes, idempotency).await?
         };
         let KvOutcome::Txn(response) = outcome else { return Err(Error::unexpected_response()) };
         Ok(Reserved { value: TxnResponse { header: Some(self.header(revision)), ..response }, memory })
@@ -68,40 +73,78 @@ impl Service {
         let is_stale = |op: &RequestOp| matches!(&op.request, Some(Request::Range(range)) if range.serializable);
         let all_stale = !request.success.is_empty() && request.success.iter().chain(&request.failure).all(is_stale);
         let view = self.view(if all_stale { Consistency::Stale } else { Consistency::Linearizable }).await?;
-        let permissions = self.permissions(&view)?;
+        // This rejects a caller before its read waits for a thread.
+        self.permissions(&view)?;
         let size = request.size();
-        let header = Some(self.header_of(&view)?);
-        let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
-            permissions.txn(state, &request)?;
-            Ok(TxnResponse { header, ..read(state, &request, reserve)? })
+        let store = self.clone();
+        let read = move |view: &View, state: &dyn StateRef, reserve: Reserve<'_>| {
+            store.permissions(view)?.txn(state, &request)?;
+            let mut is_denied = false;
+            let found = read(state, &request, &mut |bytes| {
+                is_denied |= !reserve(bytes);
+                !is_denied
+            });
+            if is_denied {
+                reserve(quorate_kv::txn_bytes(state, &request, store.result_bytes_max()));
+            }
+            Ok(TxnResponse { header: Some(store.header_of(view)?), ..found? })
         };
-        self.query_reserving(ScanConsumer::Request, size, &view, read).await
+        self.query_reserving(view.into(), size, read).await
+    }
+
+    /// Estimates the response to a transaction that returns only single keys.
+    async fn returned_bytes(&self, txn: &TxnRequest) -> usize {
+        if !returns_keys(txn) {
+            return 0;
+        }
+        let view = self.node.read(Consistency::Stale).await;
+        // A node that cannot read rejects the write, too.
+        view.and_then(|view| view.query(|state| quorate_kv::txn_bytes(state, txn, usize::MAX))).unwrap_or(0)
+    }
+
+    /// Estimates the response to any transaction.
+    async fn scan_returned_bytes(&self, txn: &Arc<TxnRequest>) -> Result<usize> {
+        if !returns_keys(txn) {
+            return Ok(0);
+        }
+        let view = self.node.read(Consistency::Stale).await?;
+        let txn = txn.clone();
+        let store = self.clone();
+        let size = txn.size();
+        let measure = move |view: &View, state: &dyn StateRef, _: Reserve<'_>| {
+            // The state machine reports a missing permission.
+            let is_permitted = store.permissions(view).is_ok_and(|permissions| permissions.txn(state, &txn).is_ok());
+            let bytes_max = store.result_bytes_max().min(quorate_kv::WRITE_RESPONSE_BYTES_MAX);
+            Ok(if is_permitted { quorate_kv::txn_bytes(state, &txn, bytes_max) } else { 0 })
+        };
+        Ok(self.query_reserving(view.into(), size, measure).await?.value)
     }
 
     /// Rejects a transaction that exceeds the work budget, even if the cluster's state machine does not do so yet.
-    /// Returns whether it is heavy.
-    async fn measure(&self, request: TxnRequest, idempotency: &Idempotency) -> Result<(bool, TxnRequest)> {
+    async fn measure(&self, request: TxnRequest, idempotency: &Idempotency) -> Result<(TxnCost, TxnRequest)> {
         let request = Arc::new(request);
-        let is_heavy = match self.is_heavy(&request, idempotency, Consistency::Stale).await {
-            // Limits, keys or permissions may have changed at another node a moment ago.
-            Err(Error::Kv(KvError::TooManyOps | KvError::TooMuchWork) | Error::Permission(_)) => {
-                probe!("txn: a node measures a transaction again in the newest state");
-                self.is_heavy(&request, idempotency, Consistency::Linearizable).await
-            }
-            is_heavy => is_heavy,
-        }?;
-        Ok((is_heavy, Arc::unwrap_or_clone(request)))
+        let is_heavy = !request.is_small()
+            && match self.is_heavy(&request, idempotency, Consistency::Stale).await {
+                // Limits, keys or permissions may have changed at another node a moment ago.
+                Err(Error::Kv(KvError::TooManyOps | KvError::TooMuchWork) | Error::Permission(_)) => {
+                    probe!("txn: a node measures a transaction again in the newest state");
+                    self.is_heavy(&request, idempotency, Consistency::Linearizable).await
+                }
+                is_heavy => is_heavy,
+            }?;
+        let response_bytes = self.scan_returned_bytes(&request).await?;
+        Ok((TxnCost { is_heavy, response_bytes }, Arc::unwrap_or_clone(request)))
     }
 
     /// Returns whether a transaction is heavy. Fails if it exceeds the work budget or lacks a permission.
     async fn is_heavy(&self, txn: &Arc<TxnRequest>, idempotency: &Idempotency, read: Consistency) -> Result<bool> {
         let view = self.view(read).await?;
-        let permissions = self.permissions(&view)?;
+        let store = self.clone();
         let request = txn.clone();
         let record_key = idempotency.key(self.caller());
         let size = request.size();
-        let measure = move |state: &dyn StateRef| -> Result<Work> {
-            permissions.txn(state, &request)?;
+        let measure = move |view: &View, state: &dyn StateRef| -> Result<Work> {
+            store.permissions(view)?.txn(state, &request)?;
             // A retry of a transaction that was applied gets its response, whatever it would cost now.
             if record_key.as_ref().is_some_and(|key| quorate_kv::IdempotentCommand::has_record(state, key)) {
                 Ok(size)
@@ -111,10 +154,10 @@ impl Service {
         };
         let work_max = view.query(|state| quorate_kv::usage(state).settings.unwrap_or_default().work_max)?;
         let removed_max = work_max.rows.saturating_mul(REJECTION.tombstones_percent.get()) / 100;
-        let measured = self.query_within(size, removed_max, &view, measure).await?;
+        let measured = self.query_within(view, size, removed_max, measure).await?;
         REJECTION.tombstones_percent.record(measured.is_none());
         if let Some((work, is_long)) = measured {
-            return Ok(work?.exceeds(self.options.budgets.batch()) || is_long);
+            return Ok(work.exceeds(self.options.budgets.batch()) || is_long);
         }
         // An idle node would not commit, and would reject every retry.
         self.node.start_commit().await;
@@ -122,13 +165,20 @@ impl Service {
     }
 }
 
-/// The single keys whose values a small transaction may return.
-fn returned_keys(txn: &TxnRequest) -> Vec<Bytes> {
-    let returned = |op: &RequestOp| match op.request.as_ref()? {
-        Request::Range(range) => Some(range.key.clone()),
-        Request::Put(put) if put.prev_kv => Some(put.key.clone()),
-        Request::DeleteRange(delete) if delete.prev_kv => Some(delete.key.clone()),
-        _ => None,
+/// Whether a transaction is small, and returns no range of deleted keys.
+fn has_only_single_keys(txn: &TxnRequest) -> bool {
+    let returns_range = |op: &RequestOp| match &op.request {
+        Some(Request::DeleteRange(delete)) => delete.prev_kv && !delete.range_end.is_empty(),
+        _ => false,
     };
-    txn.success.iter().chain(&txn.failure).filter_map(returned).collect()
+    txn.is_small() && !txn.success.iter().chain(&txn.failure).any(returns_range)
+}
+
+fn returns_keys(txn: &TxnRequest) -> bool {
+    txn.success.iter().chain(&txn.failure).filter_map(|op| op.request.as_ref()).any(|request| match request {
+        Request::Range(_) => true,
+        Request::Put(put) => put.prev_kv,
+        Request::DeleteRange(delete) => delete.prev_kv,
+        Request::Txn(inner) => returns_keys(inner),
+    })
 }

@@ -13,7 +13,6 @@ use quorate_kv::api::{
 };
 use quorate_kv::{KeyRange, KvError};
 
-use crate::service::kv::ScanConsumer;
 use crate::service::{
     Error, EventFilter, Idempotency, Result, Service, ServiceError, WatchSpec, WatchStream, WatchUpdate, WatchWakeup,
 };
@@ -99,7 +98,7 @@ impl Service {
 
     /// The current first entry of a queue.
     pub(crate) async fn holder(&self, name: &[u8]) -> Result<(ResponseHeader, Option<KeyValue>)> {
-        let mut first = self.range_for(ScanConsumer::Stream, first_key_range(name)).await?.value;
+        let mut first = self.range(first_key_range(name)).await?.value;
         Ok((first.header.unwrap_or_default(), first.kvs.pop()))
     }
 }
@@ -202,7 +201,7 @@ impl ElectionObserver {
             let KeyValue { key, mod_revision: revision, .. } = event.kv.unwrap_or_default();
             if self.holder.as_ref().is_none_or(|holder| holder.key == key) {
                 let then = RangeRequest { revision, serializable: true, ..first_key_range(&self.name) };
-                let holder = self.store.range_for(ScanConsumer::Stream, then).await?.value.kvs.pop();
+                let holder = self.store.range(then).await?.value.kvs.pop();
                 return Ok((self.store.header(revision.unsigned_abs()), holder));
             }
         }

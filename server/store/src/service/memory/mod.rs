@@ -1,6 +1,5 @@
-//! A node's memory limit, and its division into shares.
-//!
-//! Each share has its own bound, so one kind of load cannot starve another: long listings make no write fail.
+//! A node's memory limit. The node's own caches and buffers get a fixed part, and its clients share the rest: see
+//! [`pool`].
 
 mod host;
 mod pool;
@@ -8,7 +7,10 @@ mod pool;
 use quorate::NodeConfig;
 
 pub use self::host::default_limit;
-pub(crate) use self::pool::{MemoryPool, PoolPressure, Reservation, Reserved};
+pub(crate) use self::pool::{
+    MemoryAccount, MemoryKind, MemoryPool, MemoryStats, MemoryTimeout, Reservation, Reserved, Shortage, with_encoding,
+    without_encoding,
+};
 
 /// The lowest limit at which the largest request and the largest page still fit.
 pub const LIMIT_MIB_MIN: u64 = 256;
@@ -26,49 +28,29 @@ pub fn scale_to_memory(config: &mut NodeConfig, limit_bytes: u64) {
     MemoryShares::of(limit_bytes).apply_to(config);
 }
 
+impl MemoryPool {
+    /// The pool for the clients of a node with this memory limit.
+    pub(crate) fn for_limit(limit_bytes: u64) -> Self {
+        Self::new(MemoryShares::of(limit_bytes).clients)
+    }
+}
+
 /// The shares of a limit, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct MemoryShares {
+struct MemoryShares {
     node: usize,
     /// The store's share beyond its part of `node`.
     store: usize,
-    /// Connection buffers.
-    pub(crate) connections: usize,
-    /// Open HTTP/2 streams.
-    pub(crate) streams: usize,
-    /// Incoming HTTP/2 messages.
-    pub(crate) requests: usize,
-    /// Requests that grow when decoded.
-    pub(crate) decoding: usize,
-    /// HTTP/1.1 heads, bodies and responses.
-    pub(crate) http1: usize,
-    /// Large reads, from their scan until they are sent.
-    pub(crate) reads: usize,
-    /// Other unsent responses.
-    pub(crate) responses: usize,
-    /// Watchers, and recent events.
-    pub(crate) watches: usize,
+    clients: usize,
 }
 
 impl MemoryShares {
-    pub(crate) fn of(limit_bytes: u64) -> Self {
+    fn of(limit_bytes: u64) -> Self {
         let limit = usize::try_from(limit_bytes).unwrap_or(usize::MAX);
         let node = (limit / 8 * 3).min(NODE_BYTES);
         let beyond = usize::try_from(limit_bytes.saturating_sub(STORE_GROWS_FROM_BYTES) / 4).unwrap_or(usize::MAX);
         let store = beyond.min((STORE_SCALE_MAX - 1) * STORE_BYTES);
-        let eightieths = |parts: usize| (limit - node - store) / 80 * parts;
-        Self {
-            node,
-            store,
-            connections: eightieths(12),
-            streams: eightieths(8),
-            requests: eightieths(5),
-            decoding: eightieths(4),
-            http1: eightieths(5),
-            reads: eightieths(30),
-            responses: eightieths(8),
-            watches: eightieths(8),
-        }
+        Self { node, store, clients: limit - node - store }
     }
 
     /// Scales down a node's caches and its limit for writes in flight if its share is too small, and scales up the
@@ -91,23 +73,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_sum_to_the_limit() {
-        for mib in [LIMIT_MIB_MIN, 1024, 65_536] {
-            let MemoryShares {
-                node,
-                store,
-                connections,
-                streams,
-                requests,
-                decoding,
-                http1,
-                reads,
-                responses,
-                watches,
-            } = MemoryShares::of(mib << 20);
-            let sum = node + store + connections + streams + requests + decoding + http1 + reads + responses + watches;
-            assert!(((mib << 20) - 80..=mib << 20).contains(&(sum as u64)), "{mib} MiB: {sum}");
-        }
+    fn clients_get_what_the_node_does_not_need() {
+        let pool_mib = |mib: u64| MemoryPool::for_limit(mib << 20).size().bytes() >> 20;
+        assert_eq!([LIMIT_MIB_MIN, 1024, 4096, 8192].map(pool_mib), [160, 640, 3712, 7360]);
     }
 
     #[test]

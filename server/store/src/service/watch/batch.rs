@@ -55,12 +55,14 @@ impl EventBatch {
         let mut changes = Vec::new();
         let mut held = 0;
         let metered = MeteredState::new(state, Work::UNLIMITED);
+        // A limited batch holds little until its values are read. It is measured to its end even without memory.
+        let mut may_continue = |bytes| reserve(bytes) || limit != Work::UNLIMITED;
         for run in runs {
             quorate_kv::each_change(&metered, run.first, &mut |at, key, kind| {
                 if at > run.last {
                     return false;
                 }
-                if at > runs[0].first && (metered.used().exceeds(limit) || !reserve(held)) {
+                if at > runs[0].first && (metered.used().exceeds(limit) || !may_continue(held)) {
                     batch.truncate_at(at);
                     return false;
                 }
@@ -83,7 +85,7 @@ impl EventBatch {
         let mut events = Vec::new();
         let mut bytes = 0;
         for (at, _, later) in changes {
-            if bytes as u64 > limit.bytes || !reserve(held.max(bytes)) {
+            if bytes as u64 > limit.bytes || !may_continue(held.max(bytes)) {
                 batch.truncate_at(at);
                 break;
             }

@@ -43,8 +43,7 @@ pub(crate) use self::subscription::{EventFilter, WatchSpec};
 use self::batch::{EventBatch, revision_of};
 use self::mailbox::{ChangeRun, Mailbox, until};
 use self::subscription::{Subscription, WatcherKey};
-use super::kv::ScanConsumer;
-use super::memory::{Reservation, Reserved};
+use super::memory::{MemoryKind, Reservation, Reserved, Shortage, with_encoding};
 use super::{Error, Result, Service, ServiceError};
 use crate::tuning::WATCH;
 
@@ -95,8 +94,6 @@ pub(crate) struct WatchStream {
     watchers: BTreeMap<i64, Arc<Subscription>>,
     /// Watchers that the store cancelled. As in etcd, their ids stay in use until the client cancels them.
     canceled: BTreeMap<i64, Arc<Subscription>>,
-    /// The memory of `watchers` and `canceled`.
-    bytes: usize,
     /// Cancellations not yet sent to the client.
     cancellations: VecDeque<WatchUpdate>,
     /// The start revisions of watchers created for a future revision.
@@ -140,13 +137,12 @@ impl Service {
 
 impl WatchStream {
     pub(crate) fn new(store: Service) -> Self {
-        let (client, mailbox) = store.hub.register();
+        let (client, mailbox) = store.hub.register(store.memory());
         Self {
             last: WatcherKey { client, serial: 0 },
             mailbox,
             watchers: BTreeMap::new(),
             canceled: BTreeMap::new(),
-            bytes: 0,
             cancellations: VecDeque::new(),
             starts: BTreeMap::new(),
             unfinished: None,
@@ -193,11 +189,10 @@ impl WatchStream {
         // As in etcd, a rejected watcher consumes no id.
         let id = id.unwrap_or_else(|| self.new_id());
         self.last.serial += 1;
-        self.bytes += memory.bytes();
         let key = self.last;
         let hub = &self.store.hub;
         let mailbox = self.mailbox.clone();
-        let subscription = Arc::new(Subscription { key, watcher: spec, starts_compacted, mailbox, memory });
+        let subscription = Arc::new(Subscription { key, watcher: spec, starts_compacted, mailbox, _memory: memory });
         self.mailbox.open(key.serial, id, matches!(history, Ok(None)));
         match &history {
             Ok(Some(runs)) => self.mailbox.deliver(key.serial, runs.iter().copied(), revision, true),
@@ -216,20 +211,21 @@ impl WatchStream {
         Ok((id, now))
     }
 
-    /// A client gets at most half of the memory that other clients leave.
+    /// A watcher may stay indefinitely, so there is no use in waiting for the memory of others.
     fn reserve(&self, bytes: usize) -> Result<Reservation, ServiceError> {
-        let pool = &self.store.hub.watchers_memory;
-        let mut memory = pool.empty();
+        let account = self.store.memory();
+        let mut memory = account.empty(MemoryKind::Connections);
         let is_free = !WATCH.free_watchers.is_reached_by(self.watchers.len() + self.canceled.len());
-        let fits = is_free || (self.bytes < pool.free_bytes() && memory.try_grow(bytes));
-        fits.then_some(memory).ok_or(ServiceError::TooManyWatchers)
+        if is_free || memory.try_grow(bytes) {
+            return Ok(memory);
+        }
+        account.pool().record(MemoryKind::Connections, Shortage::Full);
+        Err(ServiceError::TooManyWatchers)
     }
 
     /// Removes a watcher. Returns whether it existed.
     pub(crate) fn remove(&mut self, id: i64) -> bool {
-        let Some(subscription) = self.unsubscribe(id).or_else(|| self.canceled.remove(&id)) else { return false };
-        self.bytes -= subscription.memory.bytes();
-        true
+        self.unsubscribe(id).or_else(|| self.canceled.remove(&id)).is_some()
     }
 
     fn cancel(&mut self, id: i64, update: WatchUpdate) {
@@ -381,23 +377,44 @@ impl WatchStream {
         runs: Vec<ChangeRun>,
         limit: Option<Work>,
     ) -> Result<Reserved<EventBatch>> {
-        let cached = limit.and_then(|limit| self.store.hub.cache.read(&subscription.watcher, &runs, limit));
-        if let Some(batch) = cached {
-            if batch.is_truncated {
+        if let Some(limit) = limit
+            && let Some(batch) = self.read_cache(subscription, &runs, limit).await?
+        {
+            if batch.value.is_truncated {
                 Runtime::yield_now().await;
             }
-            return Ok(batch.into());
+            return Ok(batch);
         }
         // Let pending output be sent first, so that nothing is read for a client that does not consume.
         Runtime::yield_now().await;
         let view = self.store.node().read(Consistency::Stale).await?;
         let subscription = subscription.clone();
-        let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
+        let read = move |_: &View, state: &dyn StateRef, reserve: Reserve<'_>| {
             let batch =
                 EventBatch::read(state, &subscription.watcher, &runs, limit.unwrap_or(Work::UNLIMITED), reserve);
             batch.map_err(|_| Error::Compacted { oldest: quorate_kv::compacted(state) })
         };
-        Box::pin(self.store.query_reserving(ScanConsumer::Stream, Work::default(), &view, read)).await
+        Box::pin(self.store.query_reserving(view.into(), Work::default(), read)).await
+    }
+
+    /// `None` unless the events are cached. They share their values with the cache, but their encoding needs memory.
+    async fn read_cache(
+        &self,
+        subscription: &Subscription,
+        runs: &[ChangeRun],
+        limit: Work,
+    ) -> Result<Option<Reserved<EventBatch>>> {
+        let read = || self.store.hub.cache.read(&subscription.watcher, runs, limit);
+        let Some(batch) = read() else { return Ok(None) };
+        let bytes = with_encoding(batch.events.iter().map(batch::size).sum());
+        let account = self.store.memory();
+        if let Some(memory) = account.try_reserve(MemoryKind::Responses, bytes) {
+            return Ok(Some(Reserved { value: batch, memory: Some(memory) }));
+        }
+        // A waiter must not keep events in memory that the cache evicts.
+        drop(batch);
+        let memory = Some(Box::pin(account.reserve(MemoryKind::Responses, bytes)).await?);
+        Ok(read().map(|value| Reserved { value, memory }))
     }
 
     /// Cancels the watchers whose keys the caller may no longer read.

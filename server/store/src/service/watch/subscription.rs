@@ -79,7 +79,7 @@ pub(super) struct Subscription {
     /// Whether the start revision was the compacted revision when the watcher was added.
     pub(super) starts_compacted: bool,
     pub(super) mailbox: Arc<Mailbox>,
-    pub(super) memory: Reservation,
+    pub(super) _memory: Reservation,
 }
 
 impl Subscription {

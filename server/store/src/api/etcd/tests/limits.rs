@@ -1,11 +1,12 @@
 //! The limits of requests and responses, just below and just above.
 
+use futures_util::StreamExt;
 use quorate::Work;
 
 use super::*;
 use crate::service::Budgets;
 
-/// Reads have 1,920 KiB, so a response may have 768 KiB. Decoding has 256 KiB, and watchers have 352 KiB. A watch reads
+/// A unit of the pool has 320 KiB. The largest reservation has 1,920 KiB, so a response may have 768 KiB. A watch reads
 /// 32 rows at once.
 pub(super) async fn start_small() -> Router {
     let budgets = Budgets { memory_bytes: 8 << 20, step: Work { rows: 4, bytes: 1 << 10 } };
@@ -89,8 +90,8 @@ async fn a_large_range_is_one_message_that_is_read_as_it_is_sent() {
     }
     let open = async |range: &RangeRequest| {
         let response = app.clone().oneshot(request("KV/Range", frame(range).into())).await.expect("a response");
-        let is_reserved = response.extensions().get::<crate::service::memory::PoolPressure>().is_some();
-        assert!(is_reserved, "a connection would count its chunks again, and reject some");
+        let is_reserved = response.extensions().get::<crate::service::ReservedBody>().is_some();
+        assert!(is_reserved, "a connection would count its chunks again");
         let mut body = response.into_body();
         (body.frame().await.expect("a frame").expect("it is whole").into_data().expect("data"), body)
     };
@@ -137,7 +138,8 @@ async fn response_over_the_read_budget_is_rejected_but_can_be_paged() {
 async fn only_large_reads_wait_for_the_memory_of_an_unsent_response() {
     let app = start_small().await;
     put_all(&app, 0..7, 100_000).await;
-    let unsent = app.clone().oneshot(request("KV/Range", frame(&sorted(7)).into())).await.expect("a response");
+    let unsent = async || app.clone().oneshot(request("KV/Range", frame(&sorted(7)).into())).await.expect("a response");
+    let unsent = [unsent().await, unsent().await];
     let mut waiting = std::pin::pin!(call::<RangeResponse>(&app, "KV/Range", sorted(7)));
     assert!(tokio::time::timeout(Duration::from_millis(200), &mut waiting).await.is_err(), "it does not wait");
     let _: PutResponse = call(&app, "KV/Put", put("a", "1")).await.expect("it is written");
@@ -147,17 +149,76 @@ async fn only_large_reads_wait_for_the_memory_of_an_unsent_response() {
     assert_eq!(waiting.await.expect("memory is available now").kvs.len(), 7);
 }
 
+/// The responses are dropped one by one, as a connection would. Each waiting delete must leave its key in the store.
+#[tokio::test]
+async fn a_write_waits_for_the_memory_of_its_response_before_it_is_applied() {
+    let app = start_small().await;
+    for number in 0..20 {
+        put_all(&app, [number], 300_000).await;
+    }
+    let take = |number| {
+        let delete = quorate_kv::api::DeleteRangeRequest { key: key(number), prev_kv: true, ..Default::default() };
+        app.clone().oneshot(request("KV/DeleteRange", frame(&delete).into()))
+    };
+    let mut deletes = futures_util::stream::FuturesUnordered::from_iter((0..20).map(take));
+    let mut unsent = Vec::new();
+    while let Ok(response) = tokio::time::timeout(Duration::from_millis(500), deletes.next()).await {
+        unsent.push(response.expect("some wait").expect("a response"));
+    }
+    let left = call::<RangeResponse>(&app, "KV/Range", RangeRequest { count_only: true, ..first(20) }).await;
+    assert!(left.expect("it needs no memory").count >= 10 && unsent.len() <= 10);
+    for _ in 0..20 {
+        let response = match unsent.pop() {
+            Some(response) => response,
+            None => deletes.next().await.expect("one is left").expect("a response"),
+        };
+        let (bytes, status) = read_to_end(response.into_body()).await;
+        assert!(bytes.len() > 300_000 && status == "0");
+    }
+}
+
+#[tokio::test]
+async fn a_transaction_that_reads_its_own_put_waits_for_the_memory_of_that_response() {
+    let app = start_small().await;
+    put_all(&app, 0..7, 100_000).await;
+    let unsent = async || app.clone().oneshot(request("KV/Range", frame(&sorted(7)).into())).await.expect("a response");
+    let unsent = [unsent().await, unsent().await];
+    let write = Op::Put(PutRequest { value: vec![0; 100_000].into(), ..put("new", "") });
+    let reads = std::iter::repeat_n(Op::Range(get("new")), 7);
+    let mut waiting = std::pin::pin!(call::<TxnResponse>(&app, "KV/Txn", txn([write].into_iter().chain(reads))));
+    assert!(tokio::time::timeout(Duration::from_millis(200), &mut waiting).await.is_err(), "it does not wait");
+    drop(unsent);
+    assert_eq!(waiting.await.expect("memory is available now").responses.len(), 8);
+}
+
+#[tokio::test]
+async fn a_read_that_waits_for_memory_continues_in_a_later_state() {
+    let app = start_small().await;
+    put_all(&app, 0..7, 100_000).await;
+    let unsent = async || app.clone().oneshot(request("KV/Range", frame(&sorted(7)).into())).await.expect("a response");
+    let unsent = [unsent().await, unsent().await];
+    let mut waiting = std::pin::pin!(call::<RangeResponse>(&app, "KV/Range", sorted(7)));
+    assert!(tokio::time::timeout(Duration::from_millis(200), &mut waiting).await.is_err(), "it does not wait");
+    put_all(&app, [6], 1).await;
+    drop(unsent);
+    let found = waiting.await.expect("memory is available now");
+    assert_eq!((revision(found.header), found.kvs[0].value.len()), (3, 1), "it has kept its view");
+}
+
 #[tokio::test]
 async fn a_transaction_beyond_the_memory_for_decoding_is_not_applied() {
     let app = start_small().await;
-    // 341 parts of 768 bytes fit.
-    let parts = |parts: usize| TxnRequest {
-        compare: vec![Compare { key: "none".into(), ..Compare::default() }; 128],
-        failure: vec![Op::Range(get("a")).into(); parts - 256],
-        ..txn(std::iter::repeat_n(Op::Range(get("a")), 127).chain([Op::Put(put("a", "1"))]))
+    // 2,560 parts of 768 bytes fit.
+    let compares = |count| TxnRequest {
+        compare: vec![Compare { key: "none".into(), ..Compare::default() }; count],
+        ..TxnRequest::default()
     };
-    assert_fails(call::<TxnResponse>(&app, "KV/Txn", parts(342)).await, "8", "request not applied");
-    let done: TxnResponse = call(&app, "KV/Txn", parts(341)).await.expect("it fits");
+    let parts = |parts: usize| {
+        let nested = std::iter::repeat_n(99, 25).chain([parts - 2_502]).map(|count| Op::Txn(compares(count)));
+        txn(nested.chain([Op::Put(put("a", "1"))]))
+    };
+    assert_fails(call::<TxnResponse>(&app, "KV/Txn", parts(2_561)).await, "8", "request not applied");
+    let done: TxnResponse = call(&app, "KV/Txn", parts(2_560)).await.expect("it fits");
     assert_eq!(revision(done.header), 2);
 }
 

@@ -239,24 +239,22 @@ async fn oversized_watch_key_is_rejected_and_the_stream_stays_open() {
 }
 
 #[tokio::test]
-async fn stream_may_use_half_of_the_free_watcher_memory() {
-    const REQUESTED: usize = 200;
+async fn watchers_are_limited_by_memory_but_every_stream_gets_two() {
+    const REQUESTED: usize = 600;
     let app = start_small().await;
-    let short = vec![watcher(0, 1, 0); REQUESTED];
     let long = vec![WatchCreate { key: vec![b'a'; KEY_BYTES_MAX].into(), ..WatchCreate::default() }; REQUESTED];
-    let mut first = open(&app, &short, false).await;
-    let mut second = open(&app, &short, false).await;
-    // A watcher counts as 1,280 bytes, and the first two of a stream as nothing.
-    assert_eq!(
-        (count_admitted(&mut first, REQUESTED).await, count_admitted(&mut second, REQUESTED).await),
-        (2 + 141, 2 + 71)
-    );
+    let mut first = open(&app, &long, false).await;
+    // They take 5 KiB each, of ten units less one unit of margin and 128 KiB for the cache of events.
+    let admitted = 2 + (9 * 320 - 128) / 5;
+    assert_eq!(count_admitted(&mut first, REQUESTED).await, admitted);
+    let three = [watcher(0, 1, 0), watcher(0, 1, 0), long[0].clone()];
+    let mut second = open(&app, &three, false).await;
+    assert_eq!(count_admitted(&mut second, 3).await, 2);
     put_all(&app, [0], 1).await;
     assert_eq!(second().await.events.len(), 1, "the admitted ones are served");
     drop((first, second));
-    // With the longest key it counts as 5 KiB.
     let freed = async {
-        while count_admitted(&mut open(&app, &long, false).await, REQUESTED).await != 2 + 36 {
+        while count_admitted(&mut open(&app, &long, false).await, REQUESTED).await != admitted {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };

@@ -62,7 +62,9 @@ fn sniffed_response(body: Bytes) -> Response {
 async fn read(from: &Service, key: &[u8]) -> RestResult<Option<Bytes>> {
     let key = Bytes::copy_from_slice(key);
     let view = from.read_keys(Consistency::Linearizable, &KeyRange::Key(key.clone())).await?;
-    Ok(store::query(&view, |state| kv::stored(state, &key, None))??.map(kv::StoredValue::into_json))
+    store::query(&view, |_| ())?;
+    let (_, found) = from.get_stored(view, &key).await?.value;
+    Ok(found.map(kv::StoredValue::into_json))
 }
 
 /// Returns when the command is committed and applied.

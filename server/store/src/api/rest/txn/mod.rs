@@ -57,7 +57,7 @@ async fn run(api: &RestApi, write: &RestWrite) -> RestResult {
         let revision = done.header.unwrap_or_default().revision;
         write_json(out, &TxnJson { revision, succeeded: done.succeeded, results });
     };
-    Ok(rendered(done, Message::encoded_len, render).await?)
+    Ok(rendered(&api.store, done, Message::encoded_len, render).await?)
 }
 
 fn op_result(op: &ResponseOp) -> Option<OpResultJson<'_>> {

@@ -22,20 +22,20 @@ use super::mailbox::Mailbox;
 use super::matcher::Matcher;
 use super::subscription::{Subscription, WatcherKey};
 use crate::service::Service;
-use crate::service::memory::MemoryPool;
+use crate::service::memory::{MemoryAccount, MemoryKind, MemoryPool, Reservation};
 use crate::sync::{AtomicBool, AtomicU64, AtomicUsize, Mutex, MutexGuard, lock};
 use crate::tuning::WATCH;
 
 /// While nothing is applied, the task checks for a leader at this interval.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The cache of events takes at most this fraction of the memory of clients.
+const CACHE_DIVISOR: usize = 40;
 
 pub(crate) struct WatchHub {
     state: Mutex<HubState>,
     pub(super) cache: EventCache,
     pub(super) catch_up: CatchUpQueue,
-    /// The memory pools for watchers and for their runs.
-    pub(super) watchers_memory: MemoryPool,
-    runs_memory: MemoryPool,
+    _cache_memory: Reservation,
     pub(super) watchers: AtomicUsize,
     /// The runs of all revisions up to this one are delivered.
     up_to: AtomicU64,
@@ -78,15 +78,15 @@ pub(crate) struct WatchStats {
 }
 
 impl WatchHub {
-    pub(crate) fn new(memory_bytes: usize) -> Self {
-        let cache_bytes = (memory_bytes / 4).min(WATCH.cache_bytes_max.get());
-        let runs_bytes = memory_bytes / 16;
+    pub(crate) fn new(pool: &MemoryPool) -> Self {
+        let cache_bytes = (pool.size().bytes() / CACHE_DIVISOR).min(WATCH.cache_bytes_max.get());
+        let mut cache_memory = pool.account().empty(MemoryKind::Connections);
+        cache_memory.force(cache_bytes);
         Self {
             state: Mutex::default(),
             cache: EventCache::new(cache_bytes),
             catch_up: CatchUpQueue::default(),
-            watchers_memory: MemoryPool::new(memory_bytes - cache_bytes - runs_bytes),
-            runs_memory: MemoryPool::new(runs_bytes),
+            _cache_memory: cache_memory,
             watchers: AtomicUsize::default(),
             up_to: AtomicU64::default(),
             auth_revision: AtomicU64::default(),
@@ -97,8 +97,8 @@ impl WatchHub {
     }
 
     /// Registers a client, which must [unregister](Self::unregister) later.
-    pub(super) fn register(&self) -> (u64, Arc<Mailbox>) {
-        let mailbox = Arc::new(Mailbox::new(self.runs_memory.empty()));
+    pub(super) fn register(&self, memory: &MemoryAccount) -> (u64, Arc<Mailbox>) {
+        let mailbox = Arc::new(Mailbox::new(memory.empty(MemoryKind::Connections)));
         let mut state = lock(&self.state);
         state.last_client += 1;
         let client = state.last_client;

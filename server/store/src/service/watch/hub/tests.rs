@@ -23,7 +23,8 @@ impl Fixture {
         let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
         node.ready().await.expect("it leads");
         let store = Service::with_options(node, StoreOptions::default());
-        let mut fixture = Self { mailbox: store.hub.register().1, store, dispatcher: Dispatcher::default() };
+        let (_, mailbox) = store.hub.register(store.memory());
+        let mut fixture = Self { mailbox, store, dispatcher: Dispatcher::default() };
         fixture.put("first", 1).await;
         fixture.dispatcher.matcher.skip_to(3);
         fixture
@@ -33,10 +34,10 @@ impl Fixture {
         let range = KeyRange::Between(key.into(), format!("{key}~").into());
         let watcher = WatchSpec { range, next: from, filter: EventFilter::ALL_EVENTS, takes_fragments: true };
         let mailbox = self.mailbox.clone();
-        let memory = self.store.hub.watchers_memory.empty();
+        let memory = self.store.memory().empty(MemoryKind::Connections);
         mailbox.open(serial, 0, false);
         let key = WatcherKey { client: 1, serial };
-        let subscription = Subscription { key, watcher, starts_compacted: false, mailbox, memory };
+        let subscription = Subscription { key, watcher, starts_compacted: false, mailbox, _memory: memory };
         self.dispatcher.matcher.add(Arc::new(subscription), from..=u64::MAX);
     }
 
