@@ -90,6 +90,14 @@ groups:
           summary: "Writes to {{ $labels.job }} keep failing, although it has a leader."
           action: Run `quorate status`. If the cluster is healthy, it is overloaded, and `quorate clients` shows by which client.
 
+      - alert: QuorateMemoryLimitBinds
+        expr: sum by (job, instance, kind) (rate(quorate_memory_shortages_total[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps delaying or rejecting clients for lack of memory for {{ $labels.kind }}."
+          action: Raise its --memory-limit-mib, or its container's limit. `quorate clients` shows the busiest clients.
+
       - alert: QuorateNotScraped
         expr: absent(up{job=~".*quorate.*"})
         for: 10m

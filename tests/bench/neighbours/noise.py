@@ -8,7 +8,7 @@ from collections import Counter
 from client import CLOSED, OK, Grpc, Http, Response, grpc_path, protocol_of, refusal
 from harness.protobuf import decode
 
-# The node's limits are per address, so several addresses are the worse case. None is the quiet client's.
+# Handshakes and evictions are shared by address, so several addresses are the worse case. None is the quiet client's.
 SOURCES = [f"127.0.0.{n}" for n in range(2, 10)]
 PAUSE_AFTER_REFUSAL_S = 0.02
 

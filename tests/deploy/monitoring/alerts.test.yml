@@ -62,6 +62,7 @@ tests:
       - {series: 'process_start_time_seconds{job="quorate", instance="a"}', values: 1x9 2x19 3+1x29}
       - {series: 'quorate_leader_changes_total{job="quorate", instance="a"}', values: 1x9 2 3 4x17 5+1x29}
       - {series: 'quorate_writes_failed_total{job="quorate", instance="a"}', values: 0x9 5 10 15x17 15+9x29}
+      - {series: 'quorate_memory_shortages_total{job="quorate", instance="a", kind="responses"}', values: 0x9 5 10 15x17 15+9x29}
     promql_expr_test:
       - {expr: *firing, eval_time: 21m, exp_samples: []}
       - expr: *firing
@@ -70,6 +71,7 @@ tests:
           - {labels: '{alertname="QuorateNodeRestarts", instance="a"}', value: 1}
           - {labels: '{alertname="QuorateLeaderChanges"}', value: 1}
           - {labels: '{alertname="QuorateWritesFail"}', value: 1}
+          - {labels: '{alertname="QuorateMemoryLimitBinds", instance="a"}', value: 1}
 
   - name: a mark that several nodes show is one alert
     interval: 1m
