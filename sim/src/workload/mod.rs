@@ -8,6 +8,7 @@
 //! ```
 
 mod budgets;
+mod bursts;
 mod client;
 pub mod degradation;
 mod features;
@@ -282,6 +283,8 @@ impl Subject for ServerSubject {
         // The model follows a store through one restore only.
         let mut result = if self.0.features.has(Feature::Backups) && !self.0.has_variant(Variant::Backup) {
             restore::check(&self.0, world, &calls_of(history), log).await
+        } else if preset::of(&self.0.plan) == Ok(Preset::Bursts) {
+            bursts::check(self.0.plan.seed, world).await
         } else if let Some(program) = self.0.program_spec {
             (program.epilogue)(&self.0.plan, &self.0.features.activities, world).await
         } else {

@@ -7,7 +7,7 @@ use quorate_sim::run::Stats;
 
 use super::features::{Feature, Features, name_of};
 use super::migration::{self, Variant};
-use super::{degradation, situations, tasks};
+use super::{bursts, degradation, situations, tasks};
 use crate::applications::{self, Activities, ProgramSpec};
 use crate::knobs;
 
@@ -18,6 +18,7 @@ const MIXED_SHARES: &[(Preset, u64)] = &[
     (Preset::Migration, 30),
     (Preset::Situations, 100),
     (Preset::Degradation, 50),
+    (Preset::Bursts, 30),
 ];
 /// The length of a burst in a run with a program, which makes its own load.
 const PROBES_PER_BURST_MAX: u32 = 4;
@@ -25,7 +26,7 @@ const PROBES_PER_BURST_MAX: u32 = 4;
 /// Which features the clients of a seed use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Preset {
-    /// Each seed draws its features. Some seeds run one of the last five presets instead.
+    /// Each seed draws its features. Some seeds run one of the last six presets instead.
     #[default]
     Mixed,
     /// Documents and backups, through the REST API.
@@ -51,6 +52,8 @@ pub enum Preset {
     Situations,
     /// Slow or hung disks, distant nodes, broken links and starved processes that persist, with default settings.
     Degradation,
+    /// Bursts of large requests over HTTP/1.1 and HTTP/2 against a small memory limit, beside slow and stalled clients.
+    Bursts,
 }
 
 impl Preset {
@@ -58,7 +61,7 @@ impl Preset {
         use Feature::*;
         match self {
             Self::Mixed | Self::Applications | Self::Library | Self::Migration | Self::Situations => &[],
-            Self::Degradation => &[Rest],
+            Self::Degradation | Self::Bursts => &[Rest],
             Self::Rest => &[Rest, Backups],
             Self::Etcd => &[Grpc, Transactions, History, Watches, Leases],
             Self::Services => &[Gateway, History, Locks, Elections, Quota, Members, Maintenance],
@@ -90,6 +93,7 @@ impl Preset {
             Self::Applications => "runs of the preset applications",
             Self::Library => "runs of the preset library",
             Self::Migration => "runs of the preset migration",
+            Self::Bursts => "runs of the preset bursts",
             Self::Situations => "runs of the preset situations",
             Self::Degradation => "runs of the preset degradation",
         }
@@ -115,6 +119,7 @@ impl Preset {
         let mut plan = match self {
             Self::Situations => self.draw_situation(seed),
             Self::Degradation => degradation::draw(seed),
+            Self::Bursts => bursts::draw(seed),
             _ => self.draw_freely(seed),
         };
         let program_bytes =
