@@ -68,8 +68,10 @@ impl ConnMemory {
 /// The messages of a connection in one direction.
 #[derive(Debug, Default)]
 pub(super) struct Traffic {
-    /// The total, which wraps around.
+    /// The total. Both counters wrap around.
     bytes: AtomicUsize,
+    /// The part of it that began messages which then had to wait for memory.
+    queued_bytes: AtomicUsize,
 }
 
 impl Traffic {
@@ -77,8 +79,18 @@ impl Traffic {
         self.bytes.fetch_add(bytes, Relaxed);
     }
 
+    /// A client may begin thousands of messages before it continues the first.
+    pub(super) fn mark_as_queued(&self, bytes: usize) {
+        self.queued_bytes.fetch_add(bytes, Relaxed);
+    }
+
     fn total(&self) -> usize {
         self.bytes.load(Relaxed)
+    }
+
+    /// The bytes of the messages that take turns.
+    fn in_turns(&self) -> usize {
+        self.total().wrapping_sub(self.queued_bytes.load(Relaxed))
     }
 }
 
@@ -91,31 +103,39 @@ pub(super) struct StallMonitor {
     traffic: Arc<Traffic>,
     /// The bytes of this message since its last progress.
     own_bytes: usize,
-    /// The connection's total at that progress, and at the start of this period.
-    total_at_progress: usize,
+    /// The connection's traffic at that progress, and at the start of this period.
+    in_turns_at_progress: usize,
     total_at_period: usize,
     stalls: u32,
 }
 
 impl StallMonitor {
     pub(super) fn new(traffic: &Arc<Traffic>) -> Self {
-        let total = traffic.total();
-        Self { traffic: traffic.clone(), own_bytes: 0, total_at_progress: total, total_at_period: total, stalls: 0 }
+        Self {
+            traffic: traffic.clone(),
+            own_bytes: 0,
+            in_turns_at_progress: traffic.in_turns(),
+            total_at_period: traffic.total(),
+            stalls: 0,
+        }
     }
 
     /// Ends a period in which this message has transferred `bytes`. Returns the number of stalls since its last
     /// progress.
     pub(super) fn end_period(&mut self, bytes: usize) -> u32 {
         let total = self.traffic.total();
+        let in_turns = self.traffic.in_turns();
         let is_connection_moving = total.wrapping_sub(self.total_at_period) >= PROGRESS_BYTES;
         // Each monitor holds a reference, so this bounds the streams that compete for the connection.
         let round_bytes = Arc::strong_count(&self.traffic) * TURN_BYTES;
-        let has_missed_turn = total.wrapping_sub(self.total_at_progress) > 2 * round_bytes;
+        // It is negative if bytes were marked as queued meanwhile.
+        let passed_bytes = in_turns.wrapping_sub(self.in_turns_at_progress).cast_signed();
+        let has_missed_turn = passed_bytes > (2 * round_bytes).cast_signed();
         self.total_at_period = total;
         self.own_bytes += bytes;
         if self.own_bytes >= PROGRESS_BYTES {
             self.own_bytes = 0;
-            self.total_at_progress = total;
+            self.in_turns_at_progress = in_turns;
             self.stalls = 0;
         } else if !is_connection_moving || has_missed_turn {
             self.stalls += 1;
@@ -140,5 +160,8 @@ mod tests {
         assert_eq!(period(PROGRESS_BYTES - 1, 0), 1, "the connection has stalled");
         assert_eq!(period(PROGRESS_BYTES, PROGRESS_BYTES), 0);
         assert_eq!(period(201 * TURN_BYTES, 0), 1, "the client reads only other streams");
+        assert_eq!(period(PROGRESS_BYTES, PROGRESS_BYTES), 0);
+        traffic.mark_as_queued(1_000 * TURN_BYTES);
+        assert_eq!(period(1_000 * TURN_BYTES, 0), 0, "the client has begun other messages");
     }
 }

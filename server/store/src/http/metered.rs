@@ -126,6 +126,7 @@ impl<B: HttpBody> MeteredBody<B> {
         // The frame may be a slice of a larger buffer.
         self.withheld = self.withheld.take().map(|frame| frame.map_data(|data| Bytes::copy_from_slice(&data)));
         let withheld_bytes = self.withheld.as_ref().and_then(Frame::data_ref).map_or(0, Bytes::len);
+        self.memory.received.mark_as_queued(withheld_bytes);
         let mut withheld_memory = account.empty(MemoryKind::Streams);
         if withheld_bytes > SMALL_BYTES && !withheld_memory.try_grow(withheld_bytes) {
             return Err(self.reject(MemoryKind::Streams));
