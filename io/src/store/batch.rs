@@ -36,6 +36,8 @@ pub(crate) struct ApplyBatch {
     pub(crate) system: SystemState,
     /// The memory addresses of the command being applied.
     command: Range<usize>,
+    /// How many puts and deletes the state machine has made.
+    pub(crate) writes: u64,
     /// Why the state machine failed the command.
     pub(crate) failure: Option<String>,
 }
@@ -53,6 +55,7 @@ impl ApplyBatch {
             position,
             system,
             command: 0..0,
+            writes: 0,
             failure: None,
         }
     }
@@ -183,6 +186,7 @@ impl StateMut for ApplyBatch {
 
     fn put_value(&mut self, key: Bytes, value: Value) {
         let value = self.adopt(&key, value);
+        self.writes += 1;
         self.position.digest.put(&key, &value);
         let stored = match stored(&key) {
             Cow::Borrowed(_) => BatchKey::inline(&key).unwrap_or_else(|| BatchKey::Shared(self.detach(key.clone()))),
@@ -192,6 +196,7 @@ impl StateMut for ApplyBatch {
     }
 
     fn delete(&mut self, key: &[u8]) {
+        self.writes += 1;
         self.position.digest.changed(key, None);
         self.view.metered(key, None);
         self.set(key, BatchKey::copy_of(&stored(key)), None);

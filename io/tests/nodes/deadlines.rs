@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use quorate::typed::{Cell, Node, State, StateMachine};
-use quorate::{Consistency, Context, NodeConfig};
+use quorate::{Consistency, Context, NodeConfig, Timing};
 
 use crate::common::{run, until};
 
@@ -69,5 +69,51 @@ fn lock_expires_on_time_and_the_idle_cluster_writes_nothing() {
             let entries = [&before, &after].map(|view| (view.applied(), view.time()));
             assert_eq!(entries[0], entries[1], "nobody waits for anything, so no entry is written");
         }
+    });
+}
+
+/// How many steps of background work are left.
+const BACKLOG: Cell<u32> = Cell::new("backlog");
+
+/// A command sets the backlog, and each deadline does one step. Its deadline stays overdue after the last one.
+struct Chores;
+
+impl StateMachine for Chores {
+    type Command = u32;
+    type Response = ();
+
+    fn apply(&self, _: &Context, steps: u32, state: &mut State<'_>) {
+        BACKLOG.set(state, &steps);
+    }
+
+    fn next_deadline(&self, _: &Context, state: &State<'_>) -> Option<Duration> {
+        BACKLOG.get(state).map(|_| Duration::ZERO)
+    }
+
+    fn on_deadline(&self, _: &Context, state: &mut State<'_>) {
+        if let Some(left) = BACKLOG.get(state).and_then(|steps| steps.checked_sub(1)) {
+            BACKLOG.set(state, &left);
+        }
+    }
+}
+
+#[test]
+fn ticks_wait_for_a_heartbeat_only_if_they_make_no_progress() {
+    const HEARTBEAT_MS: u64 = 200;
+    run(async {
+        let mut config = NodeConfig::in_memory("n1");
+        config.timing = Timing::new(HEARTBEAT_MS, 1_000, 2_000).unwrap();
+        let node = Node::start(config, Chores).await.unwrap();
+        node.ready().await.unwrap();
+        // At one step for each heartbeat, this would take longer than `until` waits.
+        node.write(&300).await.unwrap();
+        until("the backlog is gone", async || node.read_stale(|state| BACKLOG.get(state)).await.unwrap() == Some(0))
+            .await;
+
+        let index = async || quorate::Node::read(&node, Consistency::Stale).await.unwrap().applied().unwrap().index;
+        let started = Instant::now();
+        let first = index().await;
+        until("the ticks continue", async || index().await >= first + 6).await;
+        assert!(started.elapsed() >= Duration::from_millis(3 * HEARTBEAT_MS), "after {:?}", started.elapsed());
     });
 }

@@ -1,12 +1,17 @@
 //! Ticks: commands that carry only the [time](crate::node::leadership), proposed when a state machine deadline is due.
+//!
+//! The leader checks for a due deadline at each heartbeat. While ticks leave a backlog, they follow each other without
+//! waiting for one. Only one tick is in flight, and the next waits for as long as the last took to apply. So a write
+//! queues behind at most one tick, and ticks take at most half of the state machine's time.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use quorate_core::Command;
+use quorate_core::{Command, probe};
 
 use super::WritePath;
 use crate::platform::{AsyncRuntime, Runtime};
+use crate::raft::consensus::AttemptResult;
 use crate::tuning::node::PROPOSALS;
 
 impl WritePath {
@@ -24,12 +29,24 @@ impl WritePath {
             {
                 let this = self.clone();
                 self.life.spawn(async move {
-                    // The result is irrelevant: if the deadline is still due, another tick follows.
-                    let _ = this.propose(term, Command::tick(), this.ctx.config.request_timeout).await;
+                    this.tick_through_backlog(term).await;
                     this.is_ticking.store(false, Ordering::Release);
                 });
             }
             Runtime::sleep(self.ctx.heartbeat()).await;
+        }
+    }
+
+    /// Proposes ticks until one leaves no backlog. After a failure, the next heartbeat finds the deadline still due.
+    async fn tick_through_backlog(&self, term: u64) {
+        while let AttemptResult::Done(_) = self.propose(term, Command::tick(), self.ctx.config.request_timeout).await
+            && let Some(step) = self.ctx.store.backlog_step()
+        {
+            Runtime::sleep(step).await;
+            if self.life.is_stopping() || self.commits_lag() || self.leaders.advance_time() != Some(term) {
+                return;
+            }
+            probe!("ticks: a backlog gets its next tick without a heartbeat");
         }
     }
 

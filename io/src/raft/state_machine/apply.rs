@@ -145,7 +145,7 @@ impl StateMachineStore {
             batch.advance_time(at.term, led_ns);
         }
         if command.is_tick {
-            self.call_machine(at, batch, |machine, context, batch| machine.on_deadline(context, batch))?;
+            self.apply_tick(batch, at)?;
             return Ok(None);
         }
         if command.stamp.as_ref().is_some_and(|stamp| !batch.is_first(stamp)) {
@@ -156,6 +156,19 @@ impl StateMachineStore {
         let response = self.call_machine(at, batch, |machine, context, batch| machine.apply(context, bytes, batch))?;
         batch.position.digest.add_response(at.index, &response);
         Ok(Some(response))
+    }
+
+    /// Lets the state machine do the work that is due, and records whether that leaves a backlog.
+    fn apply_tick(&self, batch: &mut ApplyBatch, at: LogId) -> Result<()> {
+        let started = Moment::now();
+        let leaves_backlog = self.call_machine(at, batch, |machine, context, batch| {
+            let writes_before = batch.writes;
+            machine.on_deadline(context, batch);
+            // After a tick that changed nothing, the next one would only fill the log.
+            batch.writes > writes_before && machine.next_deadline(context, batch).is_some_and(|due| due <= context.time)
+        })?;
+        *lock(&self.inner.backlog_step) = leaves_backlog.then(|| started.elapsed());
+        Ok(())
     }
 
     /// Calls the state machine with the batch.

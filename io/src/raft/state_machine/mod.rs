@@ -127,6 +127,8 @@ struct StateMachineInner {
     /// The state machine's next deadline in cluster time, as of the last applied entries. A new leader knows it once it
     /// has applied the first entry of its term.
     next_deadline: Mutex<Option<Duration>>,
+    /// See [`StateMachineStore::backlog_step`].
+    backlog_step: Mutex<Option<Duration>>,
     /// When the state machine started on the current batch.
     applying_since: Mutex<Option<Moment>>,
     /// Since when nothing is applied until a commit of the store completes.
@@ -197,6 +199,11 @@ impl StateMachineStore {
     pub(crate) fn is_tick_due(&self, term: u64, led_ns: u64) -> bool {
         let deadline = *lock(&self.inner.next_deadline);
         deadline.is_some_and(|deadline| lock(&self.inner.layers).newest().time().is_due(deadline, term, led_ns))
+    }
+
+    /// How long the last tick took to apply, if it made progress and left a deadline overdue.
+    pub(crate) fn backlog_step(&self) -> Option<Duration> {
+        *lock(&self.inner.backlog_step)
     }
 
     /// How long the state machine has been applying the current batch.

@@ -92,6 +92,7 @@ impl OpenedStore {
             applier,
             digests: Mutex::default(),
             next_deadline: Mutex::default(),
+            backlog_step: Mutex::default(),
             applying_since: Mutex::default(),
             blocked_since: Mutex::default(),
             metrics: Default::default(),
