@@ -16,7 +16,7 @@ use super::index::{IndexRow, IndexSummary, IndexView};
 use super::redb::{IndexFile, RedbResultExt, open_database};
 use super::tail::split_tail;
 use super::transaction::IndexTxn;
-use super::values::ValueAppender;
+use super::values::{ValueAppender, ValuePointer};
 use super::{FORMAT_2, Result, StoreError};
 use crate::platform::DynDisk;
 use crate::reserve::DeferrableFile;
@@ -106,6 +106,12 @@ impl GenerationBuilder {
         }
         let _writing = self.file.backing.blocks.write_guard();
         transaction.change(&self.file, rows.iter().map(|(key, row)| (&key[..], row.as_ref().map(IndexRow::as_ref))))
+    }
+
+    /// Writes a tail, for rows of a later [`change`](Self::change).
+    pub(super) fn append_tail(&mut self, disk: &DynDisk, bytes: &[u8], crc: u32) -> Result<ValuePointer> {
+        let value_bytes = self.transaction.as_ref().ok_or(StoreError::Stopped)?.value_bytes();
+        self.appender.append(disk, &self.store_dir, value_bytes, (bytes, crc))
     }
 
     /// Commits once enough changes have accumulated, so that no commit takes long.

@@ -4,11 +4,16 @@
 //! Rows are copied in key order into a new generation, in steps. Commits continue between the steps and are replayed on
 //! the part already copied, so the finished copy equals the newest commit and replaces it atomically. Until then
 //! nothing references the copy, and a crash or an error discards it.
+//!
+//! Several rows may share a tail. The index does not say which, so a rewrite remembers where it has copied the longest
+//! tails.
 
+use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::Bytes;
 use quorate_core::probe;
+use quorate_core::store_index::FileId;
 
 use super::builder::GenerationBuilder;
 use super::gc::GcPlan;
@@ -17,6 +22,7 @@ use super::layer::{MemLayer, ROW_BYTES};
 use super::values::ValuePointer;
 use super::{Result, StoreError};
 use crate::platform::DynDisk;
+use crate::tuning::storage::STORE_GC;
 
 /// Why a rewrite failed.
 #[derive(Debug)]
@@ -28,6 +34,14 @@ pub(super) enum RewriteError {
 }
 
 type RowChange = (Bytes, Option<IndexRow>);
+
+/// Identifies a tail. Ordered by length first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct TailId {
+    len: u32,
+    file: FileId,
+    offset: u32,
+}
 
 /// A rewrite in progress.
 pub(super) struct Rewrite {
@@ -41,11 +55,13 @@ pub(super) struct Rewrite {
     /// The bytes that commits added to the index since the last step. The next step copies that much more, so that the
     /// rewrite ends. Their tails are in no victim, and are excluded because commits wait for that step.
     added_bytes: u64,
+    /// The copies of the longest tails that were moved out of victims.
+    moved: BTreeMap<TailId, ValuePointer>,
 }
 
 impl Rewrite {
     pub(super) fn new(copy: GenerationBuilder, plan: GcPlan, step_bytes: u64) -> Self {
-        Self { copy, plan, has_replayed: false, last: None, step_bytes, added_bytes: 0 }
+        Self { copy, plan, has_replayed: false, last: None, step_bytes, added_bytes: 0, moved: BTreeMap::new() }
     }
 
     /// Copies the next rows of the newest commit. Returns whether the copy is complete.
@@ -63,7 +79,7 @@ impl Rewrite {
         let mut source =
             newest.rows(from.as_deref().map_or(Unbounded, Excluded), Unbounded).map_err(RewriteError::Source)?;
         let changes = source.by_ref().map(|pair| pair.map(|(key, row)| (key, Some(row))));
-        let (rows, is_complete) = self.take_step(changes).map_err(RewriteError::Source)?;
+        let (rows, is_complete) = self.take_step(disk, changes)?;
         self.last = rows.last().map(|(key, _)| key.clone()).or(from);
         self.copy.change(disk, rows).and_then(|()| self.copy.checkpoint_if_due()).map_err(RewriteError::Copy)?;
         Ok(is_complete)
@@ -79,7 +95,7 @@ impl Rewrite {
         let copied = layer.iter().map(|(key, _)| key).take_while(|key| **key <= last[..]);
         let mut changes = copied.map(|key| Ok((Bytes::copy_from_slice(key), newest.get(key)?)));
         loop {
-            let (rows, is_complete) = self.take_step(changes.by_ref()).map_err(RewriteError::Source)?;
+            let (rows, is_complete) = self.take_step(disk, changes.by_ref())?;
             self.copy.change(disk, rows).map_err(RewriteError::Copy)?;
             if is_complete {
                 return Ok(());
@@ -87,12 +103,16 @@ impl Rewrite {
         }
     }
 
-    /// Takes one step's changes, inlining the tails that are in victims. Also returns whether no changes remain.
-    fn take_step(&self, changes: impl Iterator<Item = Result<RowChange>>) -> Result<(Vec<RowChange>, bool)> {
+    /// Takes one step's changes, and moves their tails out of victims. Also returns whether no changes remain.
+    fn take_step(
+        &mut self,
+        disk: &DynDisk,
+        changes: impl Iterator<Item = Result<RowChange>>,
+    ) -> Result<(Vec<RowChange>, bool), RewriteError> {
         let mut rows = Vec::new();
         let mut bytes = 0;
         for change in changes {
-            let (key, row) = change?;
+            let (key, row) = change.map_err(RewriteError::Source)?;
             bytes += ROW_BYTES + (key.len() + row.as_ref().map_or(0, |row| row.head.len())) as u64;
             if let Some(tail) = row.as_ref().and_then(|row| self.tail_in_victim(row)) {
                 bytes += u64::from(tail.extent.len);
@@ -104,13 +124,29 @@ impl Rewrite {
             }
         }
         ValuePointer::prefetch_all(rows.iter().filter_map(|(_, row)| self.tail_in_victim(row.as_ref()?)));
-        for (_, row) in &mut rows {
-            if let Some(moved) = row.take_if(|row| self.tail_in_victim(row).is_some()) {
-                *row = Some(moved.read()?.into());
+        for row in rows.iter_mut().filter_map(|(_, row)| row.as_mut()) {
+            if let Some(tail) = self.tail_in_victim(row) {
+                row.tail = Some(self.move_tail(disk, tail)?);
             }
         }
         probe!("rewrite: the last rows fit into step_bytes", (1..self.step_bytes).contains(&bytes));
         Ok((rows, bytes < self.step_bytes))
+    }
+
+    /// Returns the copy of a tail.
+    fn move_tail(&mut self, disk: &DynDisk, tail: &ValuePointer) -> Result<ValuePointer, RewriteError> {
+        let id = TailId { len: tail.extent.len, file: tail.extent.file, offset: tail.extent.offset };
+        if let Some(copy) = self.moved.get(&id) {
+            probe!("rewrite: a row shares a moved tail");
+            return Ok(copy.clone());
+        }
+        let bytes = tail.read().map_err(RewriteError::Source)?;
+        let copy = self.copy.append_tail(disk, &bytes, tail.extent.crc).map_err(RewriteError::Copy)?;
+        self.moved.insert(id, copy.clone());
+        if STORE_GC.moved_tails_max.is_exceeded_by(self.moved.len()) {
+            self.moved.pop_first();
+        }
+        Ok(copy)
     }
 
     fn tail_in_victim<'a>(&self, row: &'a IndexRow) -> Option<&'a ValuePointer> {

@@ -111,6 +111,9 @@ quorate_core::tuning! {
         short_files_max: usize = 64, drawn 3..=8;
         /// Defragmentation skips a file whose garbage is below its size divided by this.
         garbage_divisor: u64 = 16, drawn 2..=64;
+        /// A rewrite remembers the copies of this many tails, at about 100 bytes each. A shorter tail is copied once
+        /// for each row that shares it.
+        moved_tails_max: usize = 65_536, drawn 1..=8;
         /// The longest pause between the steps of a background rewrite. A step also catches up with the commits of the
         /// preceding pause. Without this limit, steps and pauses would lengthen each other under load, and commits wait
         /// for each step.

@@ -102,6 +102,21 @@ fn copied_value_is_written_once_and_never_read() {
 }
 
 #[test]
+fn rewrite_copies_a_shared_value_once() {
+    block_on(async {
+        let mut it = CheckedStore::new().await;
+        it.commit(&large([0], 7)).await;
+        it.commit(&Vec::from_iter((1..100).map(|key| copy_of(key, 0)))).await;
+        for _ in 0..2 {
+            it.fx.store.defragment().await.unwrap();
+            assert!((VALUE_BYTES - 10..VALUE_BYTES).contains(&it.value_bytes().await));
+        }
+        assert_eq!(it.disk.value_reads(), 2);
+        it.check().await;
+    });
+}
+
+#[test]
 fn count_visits_two_buckets_and_excludes_system_rows() {
     block_on(async {
         let mut it = CheckedStore::new().await;
