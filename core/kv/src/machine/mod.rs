@@ -21,7 +21,8 @@ use crate::mvcc::state::{HISTORY_STATE, HistoryState};
 use crate::mvcc::{layout, sweep};
 use crate::rows::{REVISION, RevisionCounter, revision};
 use crate::{
-    IdempotentCommand, KvCommand, KvResponse, V1_HISTORY, V3_AUTH, V4_WORK_BUDGET, V6_ETCD_MIGRATION, auth, idempotency,
+    IdempotentCommand, KvCommand, KvResponse, V1_HISTORY, V3_AUTH, V4_WORK_BUDGET, V7_COMPACTION_PACE, auth,
+    idempotency,
 };
 
 /// The key-value state machine. It applies an encoded [`KvCommand`] and returns an encoded [`KvResponse`].
@@ -39,7 +40,7 @@ impl StateMachine for Kv {
     }
 
     fn version(&self) -> u32 {
-        V6_ETCD_MIGRATION
+        V7_COMPACTION_PACE
     }
 
     fn layout(&self) -> Layout {
@@ -95,7 +96,7 @@ fn write(context: &Context, bytes: &Bytes, state: &mut dyn StateMut) -> Bytes {
     let has_backlog = current.is_sweeping || history.is_some_and(|history| history.is_compacting());
     let outcome = apply::apply(context, command, current, history, state);
     if context.version >= V4_WORK_BUDGET && has_backlog && !is_single_key {
-        compaction::keep_pace(state, current);
+        compaction::keep_pace(state, context.version, current, bytes.len());
     }
     let response = KvResponse { revision: revision(state), outcome };
     if legacy::is_v0(context.version, bytes) { legacy::encode_response(response) } else { response.encode() }

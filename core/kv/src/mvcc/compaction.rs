@@ -18,9 +18,9 @@ use super::history::{HistoryEntry, TOMBSTONE, change_row, revision_of, tombstone
 use super::record::Revision;
 use super::state::HistoryState;
 use super::sweep;
-use crate::V4_WORK_BUDGET;
 use crate::rows::{RevisionCounter, row};
 use crate::tuning::APPLY;
+use crate::{V4_WORK_BUDGET, V7_COMPACTION_PACE};
 
 const CURSOR: &[u8] = b"mremoving";
 
@@ -49,9 +49,13 @@ pub(crate) fn step(state: &mut dyn StateMut, version: u32, history: &mut History
     bytes.record(used.bytes >= bytes.get());
 }
 
-/// After a write that added several history rows, sweeps or removes twice as many: old rows go faster than new ones
-/// arrive, and a write pays only for its own size. `before` is the counter before the write.
-pub(crate) fn keep_pace(state: &mut dyn StateMut, before: RevisionCounter) {
+/// After a write that added several history rows, does as much background work as the write can cause, so that the
+/// backlog is bounded even without ticks. `before` is the counter before the write.
+///
+/// A put can cause four rows of work: the sweep of its key, the removal of its own row and of the delete's, and the
+/// visit of the compacted revision. These rows hold the value of the put, which so far is only in its command.
+pub(crate) fn keep_pace(state: &mut dyn StateMut, version: u32, before: RevisionCounter, command_bytes: usize) {
+    let (factor, new_bytes) = if version < V7_COMPACTION_PACE { (2, 0) } else { (4, command_bytes as u64) };
     let after = RevisionCounter::read(state).unwrap_or_default();
     let [first, last] = [0, u32::MAX].map(|sub| change_row(Revision { main: before.revision + 1, sub }));
     let mut added = 0;
@@ -59,12 +63,13 @@ pub(crate) fn keep_pace(state: &mut dyn StateMut, before: RevisionCounter) {
         added = revision_of(row).map_or(0, |at| u64::from(at.sub) + 1);
         false
     });
-    let is_batch = 2 * added > APPLY.compaction_write_rows.get();
+    let is_batch = factor * added > APPLY.compaction_write_rows.get();
     let Some(mut history) = HistoryState::read(state).filter(|_| is_batch) else { return };
-    let bytes = (2 * after.written.saturating_sub(before.written)).max(APPLY.compaction_write_bytes.get());
+    let written = after.written.saturating_sub(before.written) + new_bytes;
+    let bytes = (factor * written).max(APPLY.compaction_write_bytes.get());
     // The cap keeps a large delete from taking even longer.
     let work_max = history.quota.work_max();
-    let limit = Work { rows: (2 * added).min(work_max.rows / 4), bytes: bytes.min(work_max.bytes) };
+    let limit = Work { rows: (factor * added).min(work_max.rows / 4), bytes: bytes.min(work_max.bytes) };
     if before.is_sweeping {
         probe!("sweep: a large write sweeps to keep pace");
         sweep::step(state, limit);

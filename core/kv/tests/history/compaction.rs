@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
+use quorate_core::Work;
 use quorate_kv::api::RangeRequest;
 use quorate_kv::{
-    KvCommand, Retention, Settings, V4_WORK_BUDGET, compacted, events, hash, range, uncounted_bytes, usage,
+    KvCommand, Retention, Settings, V4_WORK_BUDGET, V7_COMPACTION_PACE, compacted, events, hash, range,
+    uncounted_bytes, usage,
 };
 
 use crate::store::{TestStore, delete, get, key, put, puts};
@@ -157,6 +159,29 @@ fn compaction_keeps_pace_with_batched_writes_without_a_tick() {
         let history = store.state.rows.iter().filter(|(row, _)| row[0] == 0xff);
         let bytes: usize = history.map(|(row, value)| row.len() + value.len()).sum();
         assert_eq!(bytes <= 2 * LIMIT, version == V4_WORK_BUDGET, "version {version}, {keys} keys: {bytes} bytes");
+    }
+}
+
+#[test]
+fn reloading_a_prefix_cannot_outrun_compaction_without_a_tick() {
+    const KEYS: usize = 1_280;
+    const VALUE_BYTES: usize = 4_000;
+    for version in [V7_COMPACTION_PACE, V7_COMPACTION_PACE - 1] {
+        let mut store = TestStore::new(version);
+        // Most keys of a load are left to the sweep.
+        store.limit_work(Work { rows: 3_200, ..Settings::WORK_MAX });
+        let mut used_max = 0;
+        for load in 0..7 {
+            for first in (load * KEYS..(load + 1) * KEYS).step_by(128) {
+                store.write(puts(first..first + 128, VALUE_BYTES));
+            }
+            store.write([delete("k", "l")]);
+            store.write([put("done", 0)]);
+            store.execute(KvCommand::Compact { revision: store.revision() }).expect("a compaction");
+            used_max = used_max.max(usage(&store.state).used_bytes.expect("it is counted"));
+        }
+        let loads = used_max / (KEYS * VALUE_BYTES) as u64;
+        assert_eq!(loads == 1, version == V7_COMPACTION_PACE, "version {version}: {loads} loads");
     }
 }
 

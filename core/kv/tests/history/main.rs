@@ -29,7 +29,7 @@ use quorate_kv::api::{
 use quorate_kv::{
     CachedResponse, Condition, Document, IdempotentCommand, IdempotentResponse, KeyRange, Kv, KvCommand, KvError,
     KvOutcome, KvResponse, PutCommand, SKIPPED_BY_NEW_CLUSTER, V4_WORK_BUDGET, V5_ONE_PUT_ENCODING, V6_ETCD_MIGRATION,
-    attached, events, events_in, lease, range, revision,
+    V7_COMPACTION_PACE, attached, events, events_in, lease, range, revision,
 };
 
 use self::model::Model;
@@ -332,6 +332,11 @@ proptest! {
     #[test]
     fn version_6_matches_the_model_for_any_upgrade_point(steps in steps(), upgrade in 0..20_usize) {
         run_with_upgrade(&steps, upgrade, V6_ETCD_MIGRATION)?;
+    }
+
+    #[test]
+    fn version_7_matches_the_model_for_any_upgrade_point(steps in steps(), upgrade in 0..20_usize) {
+        run_with_upgrade(&steps, upgrade, V7_COMPACTION_PACE)?;
     }
 }
 
