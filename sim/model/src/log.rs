@@ -53,6 +53,8 @@ pub struct Observed {
     pub compacted_rows: u64,
     /// The large deletes that are being swept: the revision, and a range that has the remaining keys.
     pub pending_deletes: Vec<(i64, KeyRange)>,
+    /// How many keys of those deletes are not swept yet.
+    pub unswept_keys: u64,
     /// A row that belongs to a lease that does not exist.
     pub orphaned_lease_row: Option<ByteString>,
 }

@@ -11,11 +11,12 @@ use crate::api::{Rejection, Request};
 use crate::coverage::{Coverage, Goal, PROBE};
 use crate::log::{Entry, ModelCommand, Observed};
 use crate::state::State;
-use crate::state::settings::BUDGET_VERSION;
+use crate::state::settings::{BUDGET_VERSION, PACE_VERSION};
 use crate::text::or_none;
 
 const COUNTS_BYTES: &str = "a store's reported size matches its data";
 const LEAVES_NO_ROWS: &str = "a revoked lease leaves no rows";
+const STAYS_BOUNDED: &str = "the history stays bounded under sustained load";
 
 const COUNTED_AFTER_COMPACTION: Goal = ("sizes compared after a compaction", 590);
 const LARGE_DELETES: Goal = ("revisions that deleted hundreds of keys", PROBE);
@@ -23,14 +24,25 @@ const PUTS_IN_SWEEP: Goal = ("keys put into the range of a pending delete", 1_20
 const DELETES_IN_SWEEP: Goal = ("deletes in the range of a pending delete", PROBE);
 const LARGE_COMPACTIONS: Goal = ("compactions after a range delete", 25);
 const PACED: Goal = ("batches that removed compacted rows", 150);
+const PACED_SWEEP: Goal = ("batches that swept deleted keys", PROBE);
 const REVOKED: Goal = ("revoked leases", 600);
-pub(super) const GOALS: &[Goal] =
-    &[COUNTED_AFTER_COMPACTION, LARGE_DELETES, PUTS_IN_SWEEP, DELETES_IN_SWEEP, LARGE_COMPACTIONS, PACED, REVOKED];
+pub(super) const GOALS: &[Goal] = &[
+    COUNTED_AFTER_COMPACTION,
+    LARGE_DELETES,
+    PUTS_IN_SWEEP,
+    DELETES_IN_SWEEP,
+    LARGE_COMPACTIONS,
+    PACED,
+    PACED_SWEEP,
+    REVOKED,
+];
 
 /// A revision with this many events has more rows than a node publishes on its consensus thread.
 const LARGE_EVENTS: usize = 250;
 /// A write of this many keys is a batch.
 const BATCH_KEYS: usize = 32;
+/// The most background work that a put causes: its key is swept, and its row and that of the delete are removed.
+const ROWS_PER_PUT: u64 = 3;
 
 #[derive(Default)]
 pub(super) struct Storage {
@@ -75,6 +87,10 @@ impl Storage {
         self.had_old_version |= entry.version < BUDGET_VERSION;
         if !self.had_old_version {
             check_pace(&previous, observed, after, &events, coverage).map_err(|it| violation(STAYS_NEAR_LIMIT, it))?;
+            if entry.version >= PACE_VERSION {
+                check_backlog(&previous, observed, after, &events, coverage)
+                    .map_err(|it| violation(STAYS_BOUNDED, it))?;
+            }
             if let Some(row) = &observed.orphaned_lease_row {
                 return Err(violation(LEAVES_NO_ROWS, format!("the row {row} is left")));
             }
@@ -124,8 +140,7 @@ fn check_pace(
     events: &[&Event],
     coverage: &mut Coverage,
 ) -> Result<(), String> {
-    let is_batch = events.len() >= BATCH_KEYS && events.iter().all(|event| event.kv.is_some());
-    if !is_batch || !before.pending_deletes.is_empty() || before.compacted != after.compacted {
+    if !is_batch(events) || !before.pending_deletes.is_empty() || before.compacted != after.compacted {
         return Ok(());
     }
     let due = before.compacted_rows.min(events.len() as u64).min(state.settings.limits().txn_rows_max / 4);
@@ -135,6 +150,33 @@ fn check_pace(
     } else {
         Err(format!("{} puts left {} of {} compacted rows", events.len(), after.compacted_rows, before.compacted_rows))
     }
+}
+
+/// A batch of puts does as much background work as it can cause, so no sequence of batches outgrows the retention,
+/// however few ticks are between them. A sweep comes first, and may spend a quarter of its limit on range tombstones.
+fn check_backlog(
+    before: &Observed,
+    after: &Observed,
+    state: &State,
+    events: &[&Event],
+    coverage: &mut Coverage,
+) -> Result<(), String> {
+    if !is_batch(events) || before.compacted != after.compacted {
+        return Ok(());
+    }
+    let (what, backlog, left) = if before.pending_deletes.is_empty() {
+        ("compacted rows", before.compacted_rows, after.compacted_rows)
+    } else {
+        coverage.count(PACED_SWEEP);
+        ("unswept keys", before.unswept_keys, after.unswept_keys)
+    };
+    let rows_max = state.settings.limits().txn_rows_max / 4;
+    let due = backlog.min(ROWS_PER_PUT * events.len() as u64).min(rows_max / 4 * 3);
+    if left + due <= backlog { Ok(()) } else { Err(format!("{} puts left {left} of {backlog} {what}", events.len())) }
+}
+
+fn is_batch(events: &[&Event]) -> bool {
+    events.len() >= BATCH_KEYS && events.iter().all(|event| event.kv.is_some())
 }
 
 fn count(previous: &Observed, entry: &Entry, events: &[&Event], coverage: &mut Coverage) {
@@ -154,6 +196,7 @@ fn count(previous: &Observed, entry: &Entry, events: &[&Event], coverage: &mut C
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::KeyRange;
     use crate::api::kv::{KvRequest, Put, Txn, TxnOp};
     use crate::api::settings::Limits;
     use crate::testing::{TestRun, put};
@@ -189,15 +232,30 @@ mod tests {
     }
 
     #[test]
+    fn batches_sweep() {
+        let with_keys_left = |keys| {
+            violated(|a, b| {
+                a.pending_deletes = vec![(4, KeyRange::all())];
+                a.unswept_keys = 200;
+                b.unswept_keys = keys;
+            })
+        };
+        assert_eq!(with_keys_left(80), None);
+        assert_eq!(with_keys_left(81), Some(STAYS_BOUNDED));
+    }
+
+    #[test]
     fn rows_are_removed() {
         let with_rows_left = |rows| {
             violated(|a, b| {
-                a.compacted_rows = 50;
+                a.compacted_rows = 200;
                 b.compacted_rows = rows;
             })
         };
-        assert_eq!(with_rows_left(10), None);
-        assert_eq!(with_rows_left(11), Some(STAYS_NEAR_LIMIT));
+        assert_eq!(with_rows_left(80), None);
+        assert_eq!(with_rows_left(81), Some(STAYS_BOUNDED));
+        assert_eq!(with_rows_left(160), Some(STAYS_BOUNDED));
+        assert_eq!(with_rows_left(161), Some(STAYS_NEAR_LIMIT));
         assert_eq!(violated(|it, _| it.orphaned_lease_row = Some("t".into())), Some(LEAVES_NO_ROWS));
     }
 }

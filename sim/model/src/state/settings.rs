@@ -10,6 +10,8 @@ use crate::api::{Rejection, Request};
 /// The machine versions that added the limits, and the work budget.
 const LIMITS_VERSION: u32 = 2;
 pub(crate) const BUDGET_VERSION: u32 = 4;
+/// The machine version from which batches pay for all of their background work, and a compaction drops previous values.
+pub(crate) const PACE_VERSION: u32 = 7;
 
 /// What a value counts in addition to its own length and its key's.
 pub(crate) const OVERHEAD_BYTES: u64 = 64;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use model::api::{ByteString, KeyRange};
 use model::log::Observed;
 use quorate_kv::PendingDelete;
+use quorate_kv::api::RangeRequest;
 
 use crate::workload::budgets::HISTORY_ROW;
 
@@ -20,6 +21,7 @@ pub(super) fn observe(state: &BTreeMap<Bytes, Bytes>, is_tick: bool) -> Observed
         used_bytes: usage.used_bytes,
         is_compacting: usage.is_compacting,
         compacted_rows: state.range(history_row(0)..history_row(compacted)).count() as u64,
+        unswept_keys: if pending_deletes.is_empty() { 0 } else { unswept_keys(state) },
         orphaned_lease_row: pending_deletes.is_empty().then(|| orphaned_lease_row(state)).flatten(),
         pending_deletes,
     }
@@ -32,6 +34,14 @@ fn pending_delete(PendingDelete { revision, range, .. }: PendingDelete) -> (i64,
         quorate_kv::KeyRange::Between(key, end) => KeyRange { key: key.into(), end: end.into() },
     };
     (revision.cast_signed(), range)
+}
+
+/// The keys that are stored, and that no reader sees.
+fn unswept_keys(state: &BTreeMap<Bytes, Bytes>) -> u64 {
+    let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), count_only: true, ..RangeRequest::default() };
+    let visible = quorate_kv::range(state, &all).map(|found| found.count.unsigned_abs());
+    let stored = state.keys().filter(|row| quorate_kv::is_row_of_key(row)).count() as u64;
+    stored - visible.expect("the current revision is readable")
 }
 
 /// A key between the rows of `revision` and those of all earlier revisions.
