@@ -96,7 +96,8 @@ pub use self::machine::Kv;
 pub use self::members::{Alarm, MemberRegistry, MemberSlot};
 pub use self::mvcc::count::RemainingCount;
 pub use self::mvcc::events::{
-    Events, UnreadEvent, changes_of, compacted, each_change, events, events_in, first_event_revision,
+    Events, UnreadEvent, changes_of, compacted, each_change, each_stored_change, events, events_in,
+    first_event_revision,
 };
 pub use self::mvcc::last_change::{LastChange, last_change, lease_deleted_at};
 pub use self::mvcc::listing::{ListPage, Listing};

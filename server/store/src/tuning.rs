@@ -11,6 +11,8 @@ quorate_core::tuning! {
         cache_bytes_max: usize = 16 << 20, drawn 300..=8_000;
         /// The most views that the hub holds while it is behind. Each can pin layers of the store in memory.
         views_max: usize = 4, drawn 1..=2;
+        /// How long the hub retains a view for the watchers of a large delete, once that is swept.
+        swept_view_lifetime: Duration = secs(10), drawn ms(10)..=secs(1);
         /// After this many checks without a leader, clients are notified.
         leaderless_checks_max: u32 = 3, drawn 2..=4;
         /// A run spans gaps of up to this many changes that do not match its group.

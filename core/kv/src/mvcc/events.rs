@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_core::{MeteredState, StateRef, Value, Work};
+use quorate_core::{MeteredState, StateRef, Value, Work, probe};
 
 use super::history::{self, HistoryEntry, Previous, TOMBSTONE, change_row, revision_of};
 use super::range_tombstone::pending_deletes;
@@ -95,11 +95,38 @@ pub fn each_change(
     if from.main < compacted(state) {
         return Err(KvError::Compacted);
     }
+    scan_changes(state, from, each);
+    Ok(())
+}
+
+/// As [`each_change`], but also from a compacted change that is not removed yet. It serves watchers that predate the
+/// compaction.
+///
+/// # Errors
+/// [`KvError::Compacted`] if `from` was removed.
+pub fn each_stored_change(
+    state: &(impl StateRef + ?Sized),
+    from: Revision,
+    each: &mut dyn FnMut(Revision, &Bytes, EventType) -> bool,
+) -> KvResult<()> {
+    if from.main < compacted(state) {
+        // Compaction removes the oldest row first, so all later ones exist if this one does.
+        state.get_value(&change_row(from)).ok_or(KvError::Compacted)?;
+        probe!("watch: compacted changes are read before they are removed");
+    }
+    scan_changes(state, from, each);
+    Ok(())
+}
+
+fn scan_changes(
+    state: &(impl StateRef + ?Sized),
+    from: Revision,
+    each: &mut dyn FnMut(Revision, &Bytes, EventType) -> bool,
+) {
     state.range_values(Bound::Included(&change_row(from)), Bound::Unbounded, &mut |row, value| {
         let Some((at, change)) = revision_of(row).zip(HistoryEntry::decode(value)) else { return true };
         each(at, &change.key, if change.deletes { EventType::Delete } else { EventType::Put })
     });
-    Ok(())
 }
 
 /// The changes of a range from a readable revision on, in order. It walks back from each key's current record, so other

@@ -25,6 +25,25 @@ use self::options::{Budgets, StoreOptions};
 use self::watch::WatchHub;
 use crate::node::{Node, View};
 
+mod kv {
+    use crate::node::View;
+
+    /// No scan waits here, so each keeps its view.
+    pub(super) struct ScanView(pub(super) View);
+
+    impl ScanView {
+        pub(super) fn pinned(view: &View) -> Self {
+            Self(view.clone())
+        }
+    }
+
+    impl From<View> for ScanView {
+        fn from(view: View) -> Self {
+            Self(view)
+        }
+    }
+}
+
 #[derive(Clone)]
 pub(crate) struct Service {
     node: Arc<Node>,
@@ -89,7 +108,7 @@ impl Service {
 
     async fn query_reserving<T>(
         &self,
-        view: View,
+        kv::ScanView(view): kv::ScanView,
         _: Work,
         read: impl Fn(&View, &dyn StateRef, Reserve<'_>) -> Result<T>,
     ) -> Result<Reserved<T>> {

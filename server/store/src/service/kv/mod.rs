@@ -13,4 +13,4 @@ mod txn;
 pub(crate) use self::history::HistoryStatus;
 pub(super) use self::page_counts::PageCounts;
 pub(crate) use self::range::RangeOutput;
-pub(super) use self::scans::ScanLimits;
+pub(super) use self::scans::{ScanLimits, ScanView};

@@ -74,7 +74,7 @@ impl From<View> for ScanView {
 
 impl ScanView {
     /// For a read that no later state can serve.
-    pub(super) fn pinned(view: &View) -> Self {
+    pub(crate) fn pinned(view: &View) -> Self {
         Self { view: Some(view.clone()), is_pinned: true }
     }
 

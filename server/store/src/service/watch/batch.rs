@@ -58,7 +58,7 @@ impl EventBatch {
         // A limited batch holds little until its values are read. It is measured to its end even without memory.
         let mut may_continue = |bytes| reserve(bytes) || limit != Work::UNLIMITED;
         for run in runs {
-            quorate_kv::each_change(&metered, run.first, &mut |at, key, kind| {
+            quorate_kv::each_stored_change(&metered, run.first, &mut |at, key, kind| {
                 if at > run.last {
                     return false;
                 }

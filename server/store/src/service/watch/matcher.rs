@@ -5,7 +5,7 @@
 //!
 //! The matcher does not wait for a [`PendingDelete`]. Affected groups get the rest of its revision as one run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -41,6 +41,8 @@ pub(super) struct Matcher {
     touched: Vec<WatcherKey>,
     /// How many changes have been matched.
     changes: u64,
+    /// The revisions of the pending deletes that have matched a group.
+    awaited: BTreeSet<u64>,
 }
 
 struct WatcherGroup {
@@ -138,7 +140,7 @@ impl Matcher {
         let mut pending = quorate_kv::pending_deletes(state, start.main).into_iter().peekable();
         let mut revision = start.main;
         let mut wanted = (Vec::new(), Vec::new());
-        let scanned = quorate_kv::each_change(&metered, start, &mut |at, key, kind| {
+        let scanned = quorate_kv::each_stored_change(&metered, start, &mut |at, key, kind| {
             // If a step ended within a revision, the next one ends with that revision: only then are runs delivered.
             let starts_revision = std::mem::replace(&mut revision, at.main) < at.main;
             if at > start && (metered.used().exceeds(limit) || (start.sub > 0 && starts_revision)) {
@@ -192,7 +194,17 @@ impl Matcher {
     fn record_pending(&mut self, meter: &Meter<'_, '_>, delete: &PendingDelete) {
         let [first, last] = [0, u32::MAX].map(|sub| Revision { main: delete.revision, sub });
         let rest = ChangeRun { first: first.max(self.position), last, is_cached: false };
-        self.record(meter, &delete.range, EventType::Delete, rest);
+        if self.record(meter, &delete.range, EventType::Delete, rest).is_some() {
+            self.awaited.insert(delete.revision);
+        }
+    }
+
+    /// Whether the sweep of a delete that has matched a group has ended since the last call.
+    pub(super) fn take_swept(&mut self, state: &dyn StateRef) -> bool {
+        let Some(&oldest) = self.awaited.first() else { return false };
+        let pending = quorate_kv::pending_deletes(state, oldest).first().map(|delete| delete.revision);
+        self.awaited.retain(|revision| pending.is_some_and(|pending| *revision >= pending));
+        self.awaited.first() != Some(&oldest)
     }
 
     /// At a revision boundary, delivers the runs to their watchers and returns the completed revision.

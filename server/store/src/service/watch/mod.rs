@@ -10,6 +10,7 @@
 //! client's pace. So a slow client costs almost nothing, and loses nothing until compaction overtakes it.
 //!
 //! A large delete's events reach the history in steps. Watchers of its keys wait for the last step; others continue.
+//! The hub then retains a view for them, so that a compaction during the sweep does not cancel them.
 //!
 //! A watcher is cancelled when its caller loses read permission. It gets no event from a state without that permission.
 
@@ -43,6 +44,7 @@ pub(crate) use self::subscription::{EventFilter, WatchSpec};
 use self::batch::{EventBatch, revision_of};
 use self::mailbox::{ChangeRun, Mailbox, until};
 use self::subscription::{Subscription, WatcherKey};
+use super::kv::ScanView;
 use super::memory::{MemoryKind, Reservation, Reserved, Shortage, with_encoding};
 use super::{Error, Result, Service, ServiceError};
 use crate::tuning::WATCH;
@@ -388,13 +390,38 @@ impl WatchStream {
         // Let pending output be sent first, so that nothing is read for a client that does not consume.
         Runtime::yield_now().await;
         let view = self.store.node().read(Consistency::Stale).await?;
+        let read = self.read_history(subscription, view.into(), runs.clone(), limit).await;
+        let Err(Error::Compacted { .. }) = read else { return read };
+        let Some(view) = self.store.hub.swept_view() else { return read };
+        let runs = until(runs, view.query(|state| quorate_kv::revision(state))?);
+        if runs.is_empty() {
+            return read;
+        }
+        match self.read_history(subscription, ScanView::pinned(&view), runs, limit).await {
+            // A sweep cannot end in this view.
+            Ok(batch) if batch.value.waits_for.is_some() => read,
+            Err(Error::Compacted { .. }) => read,
+            retained => {
+                probe!("watch: removed events are read from the view at the end of a sweep");
+                retained
+            }
+        }
+    }
+
+    async fn read_history(
+        &self,
+        subscription: &Arc<Subscription>,
+        view: ScanView,
+        runs: Vec<ChangeRun>,
+        limit: Option<Work>,
+    ) -> Result<Reserved<EventBatch>> {
         let subscription = subscription.clone();
         let read = move |_: &View, state: &dyn StateRef, reserve: Reserve<'_>| {
             let batch =
                 EventBatch::read(state, &subscription.watcher, &runs, limit.unwrap_or(Work::UNLIMITED), reserve);
             batch.map_err(|_| Error::Compacted { oldest: quorate_kv::compacted(state) })
         };
-        Box::pin(self.store.query_reserving(view.into(), Work::default(), read)).await
+        Box::pin(self.store.query_reserving(view, Work::default(), read)).await
     }
 
     /// `None` unless the events are cached. They share their values with the cache, but their encoding needs memory.

@@ -91,30 +91,70 @@ async fn a_large_revision_comes_in_contiguous_fragments_or_in_one_response() {
     }
 }
 
-#[tokio::test]
-async fn only_the_watchers_of_a_large_delete_wait_for_its_sweep() {
+/// A store that has the keys `0..900` at revision 2, and needs hundreds of ticks to sweep them.
+async fn start_with_slow_sweep() -> Router {
     let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
     node.ready().await.expect("it leads");
     let store = Service::with_options(node, StoreOptions::default());
     let (app, _) = routes(store.clone());
-    put_all(&app, 0..100, 1).await;
-    // Two keys in each step.
-    let settings = quorate_kv::Settings::default().with_work_max(quorate::Work { rows: 64, bytes: 1 << 20 });
+    let settings = quorate_kv::Settings::new(0, 900);
     store.configure(settings).await.expect("it is set");
-    let watchers = [watcher(0, 200, 3), watcher(98, 99, 3), watcher(100, 200, 3)];
+    put_all(&app, 0..900, 1_300).await;
+    // Two keys in each step.
+    store.configure(settings.with_work_max(quorate::Work { rows: 64, bytes: 1 << 20 })).await.expect("it is set");
+    app
+}
+
+#[tokio::test]
+async fn a_compaction_during_a_sweep_does_not_cancel_its_watchers() {
+    // To the delete's revision, or beyond it.
+    for revision in [3, 5] {
+        let app = start_with_slow_sweep().await;
+        let watchers = [WatchCreate { prev_kv: true, ..watcher(0, 900, 3) }, watcher(899, 900, 3)];
+        let mut next = open(&app, &watchers, false).await;
+        let unaffected = [watcher(950, 951, 3)];
+        let mut other = open(&app, &unaffected, false).await;
+        assert!(next().await.created && next().await.created && other().await.created);
+        let delete = DeleteRangeRequest { key: key(0), range_end: key(900), prev_kv: false };
+        let _: DeleteRangeResponse = call(&app, "KV/DeleteRange", delete).await.expect("they are deleted");
+        put_all(&app, [899], 1).await;
+        put_all(&app, [950], 1).await;
+        assert_eq!(other().await.events.len(), 1);
+        // The watchers read nothing until the rows are removed.
+        let compact = CompactionRequest { revision, physical: true };
+        let _: HeaderOnly = call(&app, "KV/Compact", compact).await.expect("it compacts");
+
+        let history = Vec::from_iter((0..900).map(|number| (3, key(number))).chain([(4, key(899))]));
+        let expected = watchers.each_ref().map(|watcher| changes_for(watcher, &history));
+        let mut received = Received::default();
+        let mut previous_values = 0;
+        while !received.has_as_many(&expected) {
+            let response = next().await;
+            previous_values += response.events.iter().filter(|event| event.prev_kv.is_some()).count();
+            received.add(response);
+        }
+        assert_eq!([0, 1].map(|id| received.of(id).to_vec()), expected);
+        assert_eq!(previous_values, 900);
+    }
+}
+
+#[tokio::test]
+async fn only_the_watchers_of_a_large_delete_wait_for_its_sweep() {
+    let app = start_with_slow_sweep().await;
+    let watchers = [watcher(0, 999, 3), watcher(898, 899, 3), watcher(900, 999, 3)];
     let mut live = open(&app, &watchers, false).await;
     let mut received = Received::default();
     for _ in &watchers {
         assert!(live().await.created);
     }
-    let delete = DeleteRangeRequest { key: key(0), range_end: key(100), prev_kv: false };
+    let delete = DeleteRangeRequest { key: key(0), range_end: key(900), prev_kv: false };
     let done: DeleteRangeResponse = call(&app, "KV/DeleteRange", delete).await.expect("they are deleted");
-    assert_eq!(done.deleted, 100);
-    put_all(&app, [98], 1).await;
-    put_all(&app, [150], 1).await;
+    assert_eq!(done.deleted, 900);
+    put_all(&app, [898], 1).await;
+    put_all(&app, [950], 1).await;
     let mut resumed = open(&app, &watchers, true).await;
 
-    let history = Vec::from_iter((0..100).map(|number| (3, key(number))).chain([(4, key(98)), (5, key(150))]));
+    let history = Vec::from_iter((0..900).map(|number| (3, key(number))).chain([(4, key(898)), (5, key(950))]));
     let expected = watchers.each_ref().map(|watcher| changes_for(watcher, &history));
     received.add(live().await);
     assert_eq!((received.of(2), received.of(0)), (&expected[2][..], &[][..]));

@@ -54,6 +54,14 @@ struct HubState {
     commands: VecDeque<HubCommand>,
     is_running: bool,
     task: Option<Waker>,
+    swept: Option<SweptView>,
+}
+
+/// The view in which the last watched sweep had just ended. Its watchers could not read earlier, and a compaction that
+/// has waited for the sweep now removes their events.
+struct SweptView {
+    view: View,
+    expires: Moment,
 }
 
 enum HubCommand {
@@ -132,6 +140,11 @@ impl WatchHub {
         send(lock(&self.state), HubCommand::Unpark(Arc::downgrade(subscription), revision));
     }
 
+    /// See [`SweptView`].
+    pub(super) fn swept_view(&self) -> Option<View> {
+        lock(&self.state).swept.as_ref().map(|swept| swept.view.clone())
+    }
+
     /// Waits until all watchers have their runs up to `revision`, apart from catch-up. `false` if the node has stopped.
     pub(super) async fn sync(&self, revision: u64) -> bool {
         let (sender, synced) = oneshot::channel();
@@ -207,6 +220,7 @@ impl WatchHub {
         let mut state = lock(&self.state);
         state.is_running = false;
         state.commands = VecDeque::new();
+        state.swept = None;
         drop(state);
         self.notify_all();
     }
@@ -269,6 +283,8 @@ struct Dispatcher {
     /// While the matcher is behind: the newest view before each compaction, and the newest overall. A compaction that
     /// overtook the matcher would cancel all watchers, even those of idle keys.
     views: VecDeque<View>,
+    /// Whether the hub has a [`SweptView`].
+    has_swept_view: bool,
 }
 
 impl Dispatcher {
@@ -277,6 +293,7 @@ impl Dispatcher {
         let hub = &store.hub;
         let step = store.options().budgets.step;
         let view = self.view_to_read(store.node().read(Consistency::Stale).await?)?;
+        self.update_swept_view(hub, &view)?;
         let mut events = Vec::new();
         let (is_done, auth_revision) = view.query(|state| {
             let is_drained = self.run_commands(hub, quorate_kv::revision(state), step);
@@ -300,6 +317,19 @@ impl Dispatcher {
             self.views.pop_front();
         }
         Ok(is_done && self.views.is_empty())
+    }
+
+    /// A newer view replaces the older one: a watcher that still needs that is behind by a whole sweep.
+    fn update_swept_view(&mut self, hub: &WatchHub, view: &View) -> Result<(), ReadError> {
+        if view.query(|state| self.matcher.take_swept(state))? {
+            let swept = SweptView { view: view.clone(), expires: Moment::now() + WATCH.swept_view_lifetime.get() };
+            let _replaced = lock(&hub.state).swept.replace(swept);
+            self.has_swept_view = true;
+        } else if self.has_swept_view {
+            let expired = lock(&hub.state).swept.take_if(|swept| swept.expires <= Moment::now());
+            self.has_swept_view = !WATCH.swept_view_lifetime.record(expired.is_some());
+        }
+        Ok(())
     }
 
     fn unpark(&mut self, state: &dyn StateRef) {
