@@ -97,7 +97,7 @@ pub use self::members::{Alarm, MemberRegistry, MemberSlot};
 pub use self::mvcc::count::RemainingCount;
 pub use self::mvcc::events::{
     Events, UnreadEvent, changes_of, compacted, each_change, each_stored_change, events, events_in,
-    first_event_revision,
+    first_event_revision, is_previous_dropped,
 };
 pub use self::mvcc::last_change::{LastChange, last_change, lease_deleted_at};
 pub use self::mvcc::listing::{ListPage, Listing};

@@ -18,6 +18,9 @@ quorate_core::tuning! {
         compaction_tick_rows: u64 = 1_000, drawn 4..=32;
         /// The same step ends at this many bytes.
         compaction_tick_bytes: u64 = 16 << 20, drawn 16 << 10..=256 << 10;
+        /// The rows of the compacted revision keep the values that they replaced, until those weigh this much. So a
+        /// revision of one key always keeps its value.
+        compaction_kept_bytes: u64 = 1 << 20, drawn 1..=1 << 10;
         /// The number of marks that each retention limit spans, which sets the granularity of automatic compaction.
         retention_marks: u32 = 32, drawn 2..=16;
 
@@ -118,6 +121,7 @@ mod tests {
             ("compaction_write_bytes", 256 << 10),
             ("compaction_tick_rows", 1_000),
             ("compaction_tick_bytes", 16 << 20),
+            ("compaction_kept_bytes", 1 << 20),
             ("retention_marks", 32),
             ("sweep_keys_max", 1_000),
             ("sweep_write_rows", 4),

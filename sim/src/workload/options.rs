@@ -93,6 +93,7 @@ fn thresholds(plan: &RunPlan) -> Thresholds {
         txn_small_parts: value("apply.txn_small_parts") as usize,
         txn_read_bytes_max: value("apply.txn_read_bytes_max"),
         retention_marks: value("apply.retention_marks") as u32,
+        compaction_kept_bytes: value("apply.compaction_kept_bytes"),
         expiry_due_max: value("apply.expiry_due_max") as usize,
         idempotency_lifetime: Duration::from_millis(value("apply.idempotency_age_max")),
         idempotency_response_bytes: value("apply.idempotency_response_bytes_max") as usize,

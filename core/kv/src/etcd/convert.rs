@@ -198,7 +198,7 @@ impl<'a> Conversion<'a> {
         };
         let links = match &before {
             Previous::Record(Record { at, links, .. }) | Previous::Deleted(Tombstone { at, links }) => links.next(*at),
-            Previous::Nothing => SkipLinks::short(put.as_ref().map_or(1, |put| put.version)),
+            Previous::Nothing | Previous::Dropped => SkipLinks::short(put.as_ref().map_or(1, |put| put.version)),
         };
         let replaced = if matches!(key.last, Previous::Record(_)) { replaced } else { Extent::default() };
         let row = change_row(at);
@@ -214,7 +214,7 @@ impl<'a> Conversion<'a> {
     /// Adds the rows of a key's final state.
     fn add_key(&mut self, KeyState { key, last, value }: KeyState) -> EtcdResult<()> {
         match last {
-            Previous::Nothing => Ok(()),
+            Previous::Nothing | Previous::Dropped => Ok(()),
             Previous::Deleted(deleted) => self.rows.push(&row(TOMBSTONE, &key), &deleted.encode(), Extent::default()),
             Previous::Record(record) => {
                 check_length(&key)?;

@@ -6,15 +6,16 @@
 //! ```
 //!
 //! This cursor exists between the first and the last step. The rows of the compacted revision itself stay for watches;
-//! they are visited last, to sum the weight that is exempt from the quota. Compaction pauses during a
-//! [sweep](super::sweep), which still adds rows to earlier revisions.
+//! they are visited last, to sum the weight that is exempt from the quota. From machine version 7 on, that visit drops
+//! the values that they replaced beyond `APPLY.compaction_kept_bytes`: otherwise compacting to a large delete would
+//! free no disk space. Compaction pauses during a [sweep](super::sweep), which still adds rows to earlier revisions.
 
 use std::ops::Bound;
 
 use bytes::{Buf, Bytes};
 use quorate_core::{StateMut, StateRef, Work, probe};
 
-use super::history::{HistoryEntry, TOMBSTONE, change_row, revision_of, tombstone};
+use super::history::{HistoryEntry, Previous, TOMBSTONE, change_row, revision_of, tombstone};
 use super::record::Revision;
 use super::state::HistoryState;
 use super::sweep;
@@ -44,7 +45,7 @@ pub(crate) fn step(state: &mut dyn StateMut, version: u32, history: &mut History
     if matches!(trigger, Trigger::Tick) {
         limit.rows = limit.rows.min(history.quota.work_max().rows / 8);
     }
-    let used = resume(state, history, trigger, limit);
+    let used = resume(state, version, history, trigger, limit);
     rows.record(used.rows >= rows.get());
     bytes.record(used.bytes >= bytes.get());
 }
@@ -75,13 +76,19 @@ pub(crate) fn keep_pace(state: &mut dyn StateMut, version: u32, before: Revision
         sweep::step(state, limit);
     } else if history.is_compacting() {
         probe!("compaction: a large write compacts to keep pace");
-        resume(state, &mut history, Trigger::Write, limit);
+        resume(state, version, &mut history, Trigger::Write, limit);
         history.write(state);
     }
 }
 
 /// Continues from the cursor. Returns the work that it did.
-fn resume(state: &mut dyn StateMut, history: &mut HistoryState, trigger: Trigger, mut limit: Work) -> Work {
+fn resume(
+    state: &mut dyn StateMut,
+    version: u32,
+    history: &mut HistoryState,
+    trigger: Trigger,
+    mut limit: Work,
+) -> Work {
     let stored = CompactionCursor::read(state);
     let mut cursor = match stored {
         // The revision that was being summed is compacted now, too.
@@ -101,12 +108,15 @@ fn resume(state: &mut dyn StateMut, history: &mut HistoryState, trigger: Trigger
         }
     }
     let sums = history.quota.settings.is_some();
-    let end = Revision { main: history.compacted + u64::from(sums), sub: 0 };
+    let drops = version >= V7_COMPACTION_PACE;
+    let end = Revision { main: history.compacted + u64::from(sums || drops), sub: 0 };
     let OldChanges { changes, used, is_all } = changes(state, cursor.next, end, limit);
     probe!("compaction: a step resumes within a revision", changes.first().is_some_and(|first| first.at.sub > 0));
     for old in &changes {
         if old.at.main < history.compacted {
             old.remove(state, history);
+        } else if drops && old.weight > 0 && APPLY.compaction_kept_bytes.is_reached_by(cursor.exempt.unwrap_or(0)) {
+            old.drop_previous(state, history);
         } else {
             *cursor.exempt.get_or_insert(0) += old.weight;
         }
@@ -117,7 +127,7 @@ fn resume(state: &mut dyn StateMut, history: &mut HistoryState, trigger: Trigger
         return used;
     }
     history.removed = history.compacted;
-    history.quota.exempt = cursor.exempt.unwrap_or(0);
+    history.quota.exempt = cursor.exempt.filter(|_| sums).unwrap_or(0);
     if stored.is_some() {
         state.delete(CURSOR);
     }
@@ -187,6 +197,14 @@ struct OldChange {
 }
 
 impl OldChange {
+    fn drop_previous(&self, state: &mut dyn StateMut, history: &mut HistoryState) {
+        let row = change_row(self.at);
+        if let Some(change) = state.get_value(&row).and_then(HistoryEntry::decode) {
+            history.quota.free(self.weight);
+            state.put_value(row.to_vec().into(), HistoryEntry { before: Previous::Dropped, ..change }.encode());
+        }
+    }
+
     fn remove(&self, state: &mut dyn StateMut, history: &mut HistoryState) {
         history.quota.free(self.weight);
         if let Some(key) = &self.deleted

@@ -149,6 +149,12 @@ pub fn changes_of(state: &(impl StateRef + ?Sized), range: &KeyRange, from: u64)
     changes
 }
 
+/// Whether a compaction has dropped the value that a change replaced, so that its event lacks `prev_kv`. That happens
+/// only up to the [compacted] revision.
+pub fn is_previous_dropped(state: &(impl StateRef + ?Sized), at: Revision) -> bool {
+    history::replaced_at(state, at) == Previous::Dropped
+}
+
 /// An event whose values are not read yet.
 #[derive(Debug)]
 pub struct UnreadEvent {

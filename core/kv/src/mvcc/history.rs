@@ -33,6 +33,8 @@ pub(crate) enum Previous {
     Record(Record),
     /// The key had been deleted.
     Deleted(Tombstone),
+    /// The key existed, and a compaction to the change's revision has dropped its record. From machine version 7 on.
+    Dropped,
 }
 
 /// A row of the history.
@@ -75,6 +77,7 @@ impl HistoryEntry {
     pub(crate) fn encode(&self) -> Value {
         let (kind, before_len, value) = match &self.before {
             Previous::Nothing => (0, 0, &Value::default()),
+            Previous::Dropped => (if self.deletes { 5 } else { 4 }, 0, &Value::default()),
             Previous::Deleted(tombstone) => (1, tombstone.encoded_len(), &Value::default()),
             Previous::Record(record) => (if self.deletes { 3 } else { 2 }, record.header_len(), &record.value),
         };
@@ -83,7 +86,7 @@ impl HistoryEntry {
             bytes.put_u32_le(self.key.len() as u32);
             bytes.put_slice(&self.key);
             match &self.before {
-                Previous::Nothing => {}
+                Previous::Nothing | Previous::Dropped => {}
                 Previous::Deleted(tombstone) => tombstone.append_to(bytes),
                 Previous::Record(record) => record.append_header(bytes),
             }
@@ -98,9 +101,10 @@ impl HistoryEntry {
             0 => Previous::Nothing,
             1 => Previous::Deleted(Tombstone::decode(bytes)?),
             2 | 3 => Previous::Record(Record::decode(bytes)?),
+            4 | 5 => Previous::Dropped,
             _ => return None,
         };
-        Some(Self { key, deletes: kind == 3, before })
+        Some(Self { key, deletes: matches!(kind, 3 | 5), before })
     }
 }
 

@@ -22,7 +22,7 @@ pub fn last_change(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<LastC
             Visible::now(state).deleted_at(key, &record).map_or((record.at.main, false), |deleted| (deleted, true))
         }
         Previous::Deleted(tombstone) => (tombstone.at.main, true),
-        Previous::Nothing => return None,
+        Previous::Nothing | Previous::Dropped => return None,
     };
     Some(LastChange { revision, deletes })
 }

@@ -119,7 +119,7 @@ pub fn versions_within(
                 let mod_revision = tombstone.at.main.cast_signed();
                 (tombstone.at, KeyValue { key: key.clone(), mod_revision, ..KeyValue::default() })
             }
-            Previous::Deleted(_) | Previous::Nothing => return Ok(found),
+            Previous::Deleted(_) | Previous::Nothing | Previous::Dropped => return Ok(found),
         };
         if found.changes.len() >= items_max || bytes > bytes_max {
             return Ok(Versions { more: true, ..found });

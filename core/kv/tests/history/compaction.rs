@@ -186,6 +186,39 @@ fn reloading_a_prefix_cannot_outrun_compaction_without_a_tick() {
 }
 
 #[test]
+fn compacting_to_a_large_revision_frees_the_values_that_it_replaced() {
+    const VALUE_BYTES: usize = 100_000;
+    let starts = [TestStore::new, TestStore::without_settings];
+    for (start, deletes) in starts.into_iter().flat_map(|start| [(start, true), (start, false)]) {
+        let [old, new] = [V7_COMPACTION_PACE - 1, V7_COMPACTION_PACE].map(|version| {
+            let mut store = start(version);
+            store.write(puts(0..100, VALUE_BYTES));
+            store.write(if deletes { vec![delete("k", "l")] } else { puts(0..100, 1).collect() });
+            store.execute(KvCommand::Compact { revision: 3 }).expect("a compaction");
+            store.pass(0);
+            store
+        });
+        let values = |store: &TestStore| store.state.rows.values().map(|row| row.len()).sum::<usize>() / VALUE_BYTES;
+        assert_eq!((values(&old), values(&new)), (100, 11), "the first MiB stays");
+        assert_eq!((usage(&new.state), hash(&new.state, 0)), (usage(&old.state), hash(&old.state, 0)));
+        let mut expected = events(&old.state, 3, usize::MAX).expect("events");
+        for event in &mut expected.events[11..] {
+            event.prev_kv = None;
+        }
+        assert!(events(&new.state, 3, usize::MAX) == Ok(expected));
+
+        let [old, new] = [old, new].map(|mut store| {
+            store.execute(KvCommand::SetLimits(Settings::default())).expect("settings");
+            store.write([put("other", 1)]);
+            store.execute(KvCommand::Compact { revision: 4 }).expect("a compaction");
+            store.pass(0);
+            (usage(&store.state), Vec::from_iter(store.state.rows.into_keys()))
+        });
+        assert_eq!(new, old);
+    }
+}
+
+#[test]
 fn a_large_store_is_counted_outside_of_apply_with_the_same_result() {
     let [mut old, mut new] = [V4_WORK_BUDGET - 1, V4_WORK_BUDGET].map(TestStore::without_settings);
     for store in [&mut old, &mut new] {

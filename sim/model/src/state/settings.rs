@@ -2,7 +2,7 @@
 
 use super::{Context, HISTORY_VERSION, State};
 use crate::api::cluster::AlarmKind;
-use crate::api::kv::{Get, KeyValue, KvRequest, List, Txn, TxnOp};
+use crate::api::kv::{Event, Get, KeyValue, KvRequest, List, Txn, TxnOp};
 use crate::api::lease::LeaseRequest;
 use crate::api::settings::{Limits, Retention, SettingsRequest, SettingsResponse};
 use crate::api::{Rejection, Request};
@@ -66,6 +66,19 @@ impl State {
     pub fn is_over_quota(&self) -> bool {
         let quota_bytes = self.settings.limits().quota_bytes;
         quota_bytes > 0 && self.used_bytes() >= Some(quota_bytes)
+    }
+
+    /// The events of the compacted revision whose previous values the store may have dropped.
+    pub(crate) fn events_with_dropped_values(&self) -> impl Iterator<Item = &Event> {
+        let compacted = self.mvcc.compacted;
+        let revision = self.mvcc.revisions_from(compacted).take(1).filter(move |it| it.number == compacted);
+        let mut kept_bytes = 0;
+        revision.flat_map(|it| &it.events).filter(move |event| {
+            let Some(previous) = &event.prev_kv else { return false };
+            let is_dropped = kept_bytes >= self.thresholds.compaction_kept_bytes;
+            kept_bytes += payload_bytes(previous) + OVERHEAD_BYTES;
+            is_dropped
+        })
     }
 
     /// Counts every value that exists at this revision or a later one.

@@ -11,6 +11,8 @@ pub struct Thresholds {
     pub txn_read_bytes_max: u64,
     /// How many revisions the store marks for automatic compaction, for each limit.
     pub retention_marks: u32,
+    /// A compaction keeps the values that its revision replaced until they weigh this much, and drops the rest.
+    pub compaction_kept_bytes: u64,
     /// The most lease deadlines and keys that one tick processes.
     pub expiry_due_max: usize,
     /// A store that has written at most this much counts its size at once when it gets its first limits.
@@ -27,6 +29,7 @@ impl Default for Thresholds {
             txn_small_parts: 8,
             txn_read_bytes_max: 16 << 20,
             retention_marks: 32,
+            compaction_kept_bytes: 1 << 20,
             expiry_due_max: 1_000,
             counted_at_once_bytes: 256 << 10,
             idempotency_lifetime: Duration::from_secs(24 * 3_600),

@@ -8,7 +8,7 @@ use quorate_kv::api::Event;
 use quorate_kv::{KvError, Reserve, Revision, UnreadEvent};
 
 use super::mailbox::{ChangeRun, until};
-use super::subscription::WatchSpec;
+use super::subscription::Subscription;
 
 /// The memory of an event, excluding its keys and values.
 const EVENT_BYTES: usize = 320;
@@ -40,11 +40,12 @@ impl EventBatch {
     /// Reads the events from the history.
     pub(super) fn read(
         state: &dyn StateRef,
-        watcher: &WatchSpec,
+        subscription: &Subscription,
         runs: &[ChangeRun],
         limit: Work,
         reserve: Reserve<'_>,
     ) -> Result<Self, KvError> {
+        let watcher = &subscription.watcher;
         let pending = runs.first().and_then(|run| watcher.first_pending_delete(state, run.first.main));
         let complete = pending.map(|pending| until(runs.to_vec(), pending - 1));
         let runs = complete.as_deref().unwrap_or(runs);
@@ -84,10 +85,18 @@ impl EventBatch {
         drop(latest);
         let mut events = Vec::new();
         let mut bytes = 0;
+        let compacted = quorate_kv::compacted(state);
         for (at, _, later) in changes {
             if bytes as u64 > limit.bytes || !may_continue(held.max(bytes)) {
                 batch.truncate_at(at);
                 break;
+            }
+            if at.main <= compacted
+                && subscription.needs_previous(at.main)
+                && quorate_kv::is_previous_dropped(state, at)
+            {
+                probe!("watch: a watcher needs a previous value that compaction has dropped");
+                return Err(KvError::Compacted);
             }
             let event = UnreadEvent::at(state, at, later, watcher.filter.prev_kv);
             events.extend(event.inspect(|event| bytes += EVENT_BYTES + event.bytes()));

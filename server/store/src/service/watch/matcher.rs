@@ -138,6 +138,7 @@ impl Matcher {
         let metered = MeteredState::new(state, Work::UNLIMITED);
         let mut next = end;
         let mut pending = quorate_kv::pending_deletes(state, start.main).into_iter().peekable();
+        let compacted = quorate_kv::compacted(state);
         let mut revision = start.main;
         let mut wanted = (Vec::new(), Vec::new());
         let scanned = quorate_kv::each_stored_change(&metered, start, &mut |at, key, kind| {
@@ -150,7 +151,9 @@ impl Matcher {
             while let Some(delete) = pending.next_if(|delete| delete.revision <= at.main) {
                 self.record_pending(&metered, &delete);
             }
-            let run = ChangeRun { is_cached: cache.is_some(), ..ChangeRun::at(at) };
+            // Only a read of the history notices that a previous value is missing.
+            let is_cached = cache.is_some() && !(at.main <= compacted && quorate_kv::is_previous_dropped(state, at));
+            let run = ChangeRun { is_cached, ..ChangeRun::at(at) };
             let prev_kv = self.record(&metered, &KeyRange::Key(key.clone()), kind, run);
             let event =
                 prev_kv.filter(|_| run.is_cached).and_then(|prev_kv| UnreadEvent::at(&metered, at, None, prev_kv));
@@ -169,7 +172,7 @@ impl Matcher {
                 probe!("watch: a step of the matcher ends within a revision", next.sub > 0);
                 self.position = next;
             }
-            Err(_) => self.skip_compacted(quorate_kv::compacted(state)),
+            Err(_) => self.skip_compacted(compacted),
         }
         self.position >= end
     }

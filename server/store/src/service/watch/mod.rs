@@ -417,8 +417,7 @@ impl WatchStream {
     ) -> Result<Reserved<EventBatch>> {
         let subscription = subscription.clone();
         let read = move |_: &View, state: &dyn StateRef, reserve: Reserve<'_>| {
-            let batch =
-                EventBatch::read(state, &subscription.watcher, &runs, limit.unwrap_or(Work::UNLIMITED), reserve);
+            let batch = EventBatch::read(state, &subscription, &runs, limit.unwrap_or(Work::UNLIMITED), reserve);
             batch.map_err(|_| Error::Compacted { oldest: quorate_kv::compacted(state) })
         };
         Box::pin(self.store.query_reserving(view, Work::default(), read)).await

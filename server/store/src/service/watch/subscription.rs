@@ -83,6 +83,12 @@ pub(super) struct Subscription {
 }
 
 impl Subscription {
+    /// Whether the events of a revision must have their previous values. As in etcd, a watcher that starts at the
+    /// compacted revision does without those of that revision.
+    pub(super) fn needs_previous(&self, revision: u64) -> bool {
+        self.watcher.filter.prev_kv && !(self.starts_compacted && revision == self.watcher.next)
+    }
+
     /// Whether the client has not closed the watcher.
     pub(super) fn is_open(&self) -> bool {
         self.mailbox.is_open(self.key.serial)

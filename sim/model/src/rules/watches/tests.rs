@@ -106,6 +106,23 @@ fn previous_values_are_missing_only_after_an_earlier_compaction() {
 }
 
 #[test]
+fn a_watcher_at_the_compacted_revision_is_cancelled_only_for_a_dropped_previous_value() {
+    for (len, expected) in [(1 << 20, None), (1, Some(GAPS_ARE_REPORTED))] {
+        let mut run = TestRun::new();
+        let delete = KvRequest::Delete(Delete { range: KeyRange::all(), prev_kv: false });
+        for request in [put("a", &"1".repeat(len)), put("b", "2"), delete.into()] {
+            run.call(request);
+        }
+        let mut run = etcd(&run, &[from(4), CREATED]);
+        let call = run.calls.len() - 1;
+        run.call(KvRequest::Compact { revision: 4, physical: false }.into());
+        let message = (run.step(), Response::Watch(Compacted { id: 0, compact_revision: 4 }));
+        run.complete(call, Outcome::Closed).messages.push(message);
+        assert_eq!(run.violated(), expected);
+    }
+}
+
+#[test]
 fn a_rest_watch_resumes_within_a_revision() {
     let (run, all) = history();
     let id = |events| EventId { revision: 4, events };

@@ -4,6 +4,7 @@
 use super::context::{Checked, WatchContext, require};
 use crate::api::kv::Event;
 use crate::api::watch::{Create, EventId};
+use crate::state::settings::PACE_VERSION;
 use crate::text::{or_none, value_difference};
 use crate::timeline::Step;
 
@@ -34,6 +35,8 @@ pub(super) struct Watcher<'a> {
     pending: Vec<&'a Event>,
     /// Whether its events at the start revision have previous values. `None` while both are possible.
     starts_with_prev_kv: Option<bool>,
+    /// Whether its start revision can have been the compacted revision when it was created.
+    may_start_compacted: bool,
     /// The revisions of its progress notifications.
     pub(super) progress: Vec<i64>,
 }
@@ -65,6 +68,7 @@ impl<'a> Watcher<'a> {
             let mut possible = context.steps(created, at_ns).iter().take_while(|it| it.state.mvcc.revision == now);
             (!possible.any(is_compacted)).then_some(true)
         };
+        let may_start_compacted = context.steps(created, at_ns).iter().any(|it| it.state.mvcc.compacted == next);
         Self {
             context,
             create,
@@ -73,6 +77,7 @@ impl<'a> Watcher<'a> {
             is_unfinished: false,
             pending,
             starts_with_prev_kv,
+            may_start_compacted,
             progress: Vec::new(),
         }
     }
@@ -98,7 +103,7 @@ impl<'a> Watcher<'a> {
         self.check_revision(at_ns, revision)?;
         for event in events {
             let due = self.pending.pop();
-            let is_due = due.is_some_and(|due| self.is_same(due, event)) && event.revision <= revision;
+            let is_due = due.is_some_and(|due| self.is_same(at_ns, due, event)) && event.revision <= revision;
             require(is_due, DELIVERS_CHANGES, || {
                 let place = value_difference(due.and_then(|due| due.kv.as_ref()), event.kv.as_ref());
                 let requested = |due: &Event| due.prev_kv.clone().filter(|_| self.create.prev_kv);
@@ -152,7 +157,21 @@ impl<'a> Watcher<'a> {
     }
 
     pub(super) fn compacted(&self, at_ns: u64, compact_revision: i64) -> Checked {
+        // It is cancelled instead of receiving an event without the previous value.
+        let needs_previous = self.create.prev_kv
+            && !(self.starts_with_prev_kv == Some(false) && compact_revision == self.create.start_revision);
+        let mut unread = self.pending.iter().filter(|event| event.revision == compact_revision);
+        if needs_previous && unread.any(|event| self.may_be_dropped(at_ns, event)) && self.next == compact_revision {
+            return Ok(());
+        }
         check_gap(self.context, self.created, at_ns, self.next, compact_revision)
+    }
+
+    /// Whether a compaction can have dropped the previous value of an event by this time.
+    fn may_be_dropped(&self, at_ns: u64, event: &Event) -> bool {
+        let mut steps = self.context.steps(self.created, at_ns).iter();
+        let step = steps.rfind(|it| it.state.mvcc.compacted == event.revision && it.context.version >= PACE_VERSION);
+        step.is_some_and(|step| step.state.events_with_dropped_values().any(|dropped| dropped.key == event.key))
     }
 
     /// Checks the revision of any response.
@@ -164,9 +183,13 @@ impl<'a> Watcher<'a> {
         require(revision <= applied, PROGRESS_IS_TRUE, || format!("no replica is beyond revision {applied}"))
     }
 
-    fn is_same(&mut self, due: &Event, received: &Event) -> bool {
+    fn is_same(&mut self, at_ns: u64, due: &Event, received: &Event) -> bool {
         let mut prev_kv = due.prev_kv.as_ref().filter(|_| self.create.prev_kv);
-        if prev_kv.is_some() && due.revision == self.create.start_revision {
+        let is_at_start = prev_kv.is_some() && due.revision == self.create.start_revision;
+        if is_at_start && self.context.is_rest() {
+            let is_dropped = received.prev_kv.is_none() && self.may_start_compacted && self.may_be_dropped(at_ns, due);
+            prev_kv = prev_kv.filter(|_| !is_dropped);
+        } else if is_at_start {
             let is_sent = *self.starts_with_prev_kv.get_or_insert(received.prev_kv.is_some());
             prev_kv = prev_kv.filter(|_| is_sent);
         }

@@ -310,3 +310,34 @@ async fn count_admitted(next: &mut impl AsyncFnMut() -> WatchResponse, requested
     }
     admitted
 }
+
+#[tokio::test]
+async fn dropped_previous_values_cancel_only_a_watcher_that_is_behind_and_needs_them() {
+    let app = start().await;
+    for number in 0..10 {
+        put_all(&app, [number], 500_000).await;
+    }
+    let with_prev = [WatchCreate { prev_kv: true, fragment: true, ..watcher(0, 10, 12) }];
+    let delete = DeleteRangeRequest { key: key(0), range_end: key(10), prev_kv: false };
+    let _: DeleteRangeResponse = call(&app, "KV/DeleteRange", delete).await.expect("they are deleted");
+    // These read the history, and only when they are polled.
+    let mut behind = open(&app, &with_prev, false).await;
+    let plain = [watcher(0, 10, 12)];
+    let mut without_prev = open(&app, &plain, false).await;
+    assert!(behind().await.created && without_prev().await.created);
+    let compact = CompactionRequest { revision: 12, physical: true };
+    let _: HeaderOnly = call(&app, "KV/Compact", compact).await.expect("it compacts");
+
+    let mut response = behind().await;
+    while response.fragment {
+        assert!(response.events.iter().all(|event| event.prev_kv.is_some()));
+        response = behind().await;
+    }
+    assert_eq!((response.canceled, response.compact_revision), (true, 12));
+    assert_eq!(without_prev().await.events.len(), 10);
+    let mut resumed = open(&app, &with_prev, false).await;
+    let mut received = Received::default();
+    while received.of(0).len() < 10 {
+        received.add(resumed().await);
+    }
+}
