@@ -25,17 +25,31 @@ fn cgroup_limit(root: &Path) -> Option<u64> {
     let groups = read_to_string(root.join("proc/self/cgroup")).ok()?;
     let limits = groups.lines().filter_map(|line| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        let (mount, file) = match controllers {
-            "" => ("sys/fs/cgroup", "memory.max"),
-            _ if controllers.split(',').any(|name| name == "memory") => {
-                ("sys/fs/cgroup/memory", "memory.limit_in_bytes")
-            }
+        let (mount, limit): (_, fn(&Path) -> _) = match controllers {
+            "" => ("sys/fs/cgroup", v2_limit),
+            _ if controllers.split(',').any(|name| name == "memory") => ("sys/fs/cgroup/memory", v1_limit),
             _ => return None,
         };
-        let limit = |group: &Path| read_to_string(root.join(mount).join(group).join(file)).ok()?.trim().parse().ok();
-        Path::new(path.trim_start_matches('/')).ancestors().filter_map(limit).min()
+        let groups = Path::new(path.trim_start_matches('/')).ancestors();
+        groups.filter_map(|group| limit(&root.join(mount).join(group))).min()
     });
     limits.min()
+}
+
+/// Above `memory.high`, the kernel throttles the process until it hardly runs.
+fn v2_limit(group: &Path) -> Option<u64> {
+    ["memory.max", "memory.high"].into_iter().filter_map(|file| read_number(&group.join(file))).min()
+}
+
+/// The hierarchical limit includes the ancestors that a container cannot see.
+fn v1_limit(group: &Path) -> Option<u64> {
+    let stat = read_to_string(group.join("memory.stat")).unwrap_or_default();
+    let inherited = stat.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit ")?.parse().ok());
+    [read_number(&group.join("memory.limit_in_bytes")), inherited].into_iter().flatten().min()
+}
+
+fn read_number(file: &Path) -> Option<u64> {
+    read_to_string(file).ok()?.trim().parse().ok()
 }
 
 #[cfg(test)]
@@ -57,5 +71,9 @@ mod tests {
         assert_eq!(set("sys/fs/cgroup/memory/old/memory.limit_in_bytes", "9223372036854771712\n"), Some(4 << 30));
         assert_eq!(set("sys/fs/cgroup/pods/memory.max", "6442450944\n"), Some(6 << 30));
         assert_eq!(set("sys/fs/cgroup/memory/memory.limit_in_bytes", "1073741824\n"), Some(1 << 30));
+        assert_eq!(set("sys/fs/cgroup/pods/a/memory.high", "max\n"), Some(1 << 30));
+        assert_eq!(set("sys/fs/cgroup/pods/memory.high", "805306368\n"), Some(768 << 20));
+        let stat = "cache 4096\nhierarchical_memsw_limit 4096\nhierarchical_memory_limit 536870912\ntotal_cache 0\n";
+        assert_eq!(set("sys/fs/cgroup/memory/memory.stat", stat), Some(512 << 20));
     }
 }
