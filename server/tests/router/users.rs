@@ -238,3 +238,40 @@ async fn permissions_are_shown_as_they_were_given() {
     let costly = json!({ "name": "ann", "password_hash": cheap_hash().replace("m=8", "m=4000000") });
     server.post("/auth/users", costly.to_string()).await.not_applied(400, "invalid-request");
 }
+
+impl Server {
+    /// The statuses of concurrent logins, which all come from one address.
+    async fn log_in_at_once(&self, logins: &[(&str, &str)]) -> Vec<u16> {
+        let log_in = async |(name, password): &(&str, &str)| {
+            self.post("/auth/login", json!({ "name": name, "password": password }).to_string()).await.status
+        };
+        futures_util::future::join_all(logins.iter().map(log_in)).await
+    }
+}
+
+#[tokio::test]
+async fn a_burst_of_correct_passwords_is_served() {
+    let server = Server::with_users().await;
+    let logins = [("ann", "secret"), ("bob", "secret")].repeat(1_300);
+    let statuses = server.log_in_at_once(&logins).await;
+    assert_eq!(statuses.iter().find(|status| **status != 200), None);
+}
+
+#[tokio::test]
+async fn correct_passwords_are_served_beside_clients_that_retry_an_old_one() {
+    let server = Server::with_users().await;
+    let mut logins = vec![("ann", "old"); 50];
+    logins.extend([("ann", "secret"), ("bob", "secret")]);
+    let statuses = server.log_in_at_once(&logins).await;
+    assert_eq!(statuses, [vec![401; 50], vec![200; 2]].concat());
+}
+
+#[tokio::test]
+async fn a_password_that_was_wrong_is_accepted_once_it_is_set() {
+    let server = Server::with_users().await;
+    assert_eq!(server.log_in_at_once(&[("eve", "secret"); 2]).await, [401; 2]);
+    let user = json!({ "name": "eve", "password_hash": cheap_hash() });
+    let request = Request::post("/auth/users").header("authorization", basic("root", "secret"));
+    assert_eq!(server.call(request.body(user.to_string().into()).expect("a request")).await.status, 201);
+    assert_eq!(server.log_in_at_once(&[("eve", "secret")]).await, [200]);
+}

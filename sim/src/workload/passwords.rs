@@ -2,6 +2,7 @@
 //! whole run.
 
 use model::api::auth::NewPassword;
+use quorate_sim::SplitMix;
 
 pub(super) const USUAL: &str = "one";
 pub(super) const OTHER: &str = "two";
@@ -18,6 +19,13 @@ pub(super) const BAD_HASHES: [&str; 3] = [
     "$argon2i$v=19$m=8,t=1,p=1$c2ltdWxhdGVkLXNhbHQtMQ$8SB3FyHmO/g3rRtiGDaYk0/rRII7oJc4j1r1Zq45vPY",
     "$argon2id$v=19$m=8,t=11,p=1$c2ltdWxhdGVkLXNhbHQtMQ$8SB3FyHmO/g3rRtiGDaYk0/rRII7oJc4j1r1Zq45vPY",
 ];
+
+/// A wrong password that the run has probably not tried yet.
+pub(super) fn draw_guess(rng: &mut SplitMix) -> &'static str {
+    const LETTERS: &str = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
+    let half = LETTERS.len() as u64 / 2;
+    &LETTERS[rng.below(half) as usize..(half + rng.below(half)) as usize]
+}
 
 /// The plain text or the hash that a client sends.
 pub(super) fn encode(password: NewPassword) -> (Option<&'static str>, Option<&'static str>) {

@@ -45,25 +45,36 @@ fn every_waiter_gets_a_work_permit_within_the_limit() {
     });
 }
 
+/// Even if a waiter disconnects.
 #[test]
-fn an_address_checks_one_password_at_a_time() {
+fn every_password_of_an_address_is_checked_within_the_limit() {
     explore_schedules(|| {
-        let throttle = Arc::new(LoginThrottle::new());
+        let hashes_max = one_of(&[1, 2]);
+        let throttle = LoginThrottle::new(hashes_max);
         let checking = Arc::new(AtomicUsize::new(0));
         let address = Some([10, 0, 0, 1].into());
-        join(["ann", "ann", "bob"].map(|name| {
+        join([("ann", false), ("ann", true), ("bob", false), ("eve", false)].map(|(name, gives_up)| {
             let throttle = throttle.clone();
             let checking = checking.clone();
             spawn(async move {
-                let mut attempt = throttle.start(address, name).await.expect("few attempts wait");
-                attempt.acquire_address().await.expect("few attempts wait");
-                enter_and_leave(&checking, 1);
-                if one_of(&[false, true]) {
-                    attempt.succeed();
+                let check = async {
+                    let mut attempt = throttle.start(address, name).await.expect("few attempts wait");
+                    attempt.acquire_address().await.expect("few attempts wait");
+                    enter_and_leave(&checking, hashes_max as usize);
+                    if one_of(&[false, true]) {
+                        attempt.release();
+                    } else {
+                        attempt.fail([0; 32]);
+                    }
+                };
+                if gives_up {
+                    check.now_or_never();
+                } else {
+                    check.await;
                 }
             })
         }));
-        assert!(throttle.is_free(address, "ann") && throttle.is_free(address, "bob"));
+        assert!(["ann", "bob", "eve"].iter().all(|name| throttle.is_free(address, name)));
     });
 }
 

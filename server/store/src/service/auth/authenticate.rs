@@ -3,12 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Runtime;
 use quorate::{Consistency, View};
 use quorate_core::probe;
 use quorate_kv::auth::{AuthStatus, Caller, PermissionError, Proof, User};
 
 use super::AuthView;
+use super::login_throttle::{GuessKey, LoginAttempt, RepeatedFailure};
+use super::password::HashPermit;
 use super::token::AuthToken;
+use crate::service::uncancellable::uncancellable;
 use crate::service::{Error, Result, Service, ServiceError};
 
 /// A request's credentials. Deliberately not `Debug`.
@@ -21,6 +26,16 @@ pub(crate) enum Credentials {
 struct VerifiedUser {
     user: User,
     now: Duration,
+}
+
+/// A password that the throttle has admitted for hashing.
+struct PasswordCheck {
+    name: String,
+    password: String,
+    /// `None` if no user has the name.
+    user: Option<User>,
+    guess: GuessKey,
+    attempt: LoginAttempt,
 }
 
 impl Service {
@@ -119,35 +134,91 @@ impl Service {
         drop(view);
         let mut attempt = throttle.start(address, name).await?;
         // Attempts queued behind the first check pass at once. With a round trip each, the queue might never drain.
-        if let Some(verified) = cached(&self.node.read(Consistency::Stale).await?) {
+        let local = self.node.read(Consistency::Stale).await?;
+        if let Some(verified) = cached(&local) {
             probe!("auth: a password that waited for the throttle is cached");
-            attempt.succeed();
+            attempt.release();
             return Ok(verified);
+        }
+        let guess = self.guess_key(name, password, &local)?;
+        drop(local);
+        if let Some(repeated) = attempt.repeats(guess) {
+            probe!("auth: a wrong password is tried again");
+            attempt.release();
+            self.reject_repeated(name, password, guess, repeated).await?;
+            attempt = throttle.start(address, name).await?;
         }
         let AuthView { view, is_confirmed } = self.auth_view().await?;
         if !is_auth_enabled(&view)? {
-            attempt.succeed();
+            attempt.release();
             return Err(if is_confirmed { ServiceError::AuthNotEnabled.into() } else { unconfirmed_error() });
         }
         if let Some(verified) = cached(&view) {
-            attempt.succeed();
+            attempt.release();
             return Ok(verified);
         }
-        let found = view.query(|state| User::read(state, name))?.map(|user| verified(&view, user));
+        let user = view.query(|state| User::read(state, name))?;
+        let guess = self.guess_key(name, password, &view)?;
         drop(view);
         attempt.acquire_address().await?;
-        let hash = found.as_ref().map_or("", |found| &found.user.password_hash);
-        let is_correct = self.auth.hasher.verify(password, hash).await?;
-        let Some(verified) = found.filter(|_| is_correct) else {
-            self.audit(Some(name), "login", "", Some("wrong name or password"));
-            attempt.fail().await;
-            return Err(if is_confirmed { ServiceError::WrongPassword.into() } else { unconfirmed_error() });
-        };
-        sessions.add(key, user_caller(name, Proof::Password(verified.user.password_revision)));
-        attempt.succeed();
-        self.audit(Some(name), "password accepted", "", None);
-        Ok(verified)
+        let hasher = self.auth.hasher.acquire().await;
+        let check = PasswordCheck { name: name.to_owned(), password: password.to_owned(), user, guess, attempt };
+        // A client that times out here must find its password cached when it retries, and a guess must count.
+        let user = uncancellable(self.clone().check_hash(check, hasher)).await?;
+        let user = user.ok_or_else(|| wrong_password_error(is_confirmed))?;
+        // The wait must not shorten the life of a token.
+        Ok(verified(&self.node.read(Consistency::Stale).await?, user))
     }
+
+    /// Hashes the password, and records the outcome. Returns the user if it is correct.
+    async fn check_hash(self, check: PasswordCheck, hasher: HashPermit) -> Result<Option<User>> {
+        let PasswordCheck { name, password, user, guess, attempt } = check;
+        let is_correct = hasher.verify(&password, user.as_ref().map_or("", |user| &user.password_hash)).await?;
+        let Some(user) = user.filter(|_| is_correct) else {
+            self.audit_wrong_password(&name);
+            attempt.fail(guess);
+            return Ok(None);
+        };
+        let sessions = &self.auth.sessions;
+        sessions.add(sessions.key(&[&name, &password]), user_caller(&name, Proof::Password(user.password_revision)));
+        attempt.release();
+        self.audit(Some(&name), "password accepted", "", None);
+        Ok(Some(user))
+    }
+
+    /// Fails without a hash, unless the newest state has another password for the name or needs none.
+    async fn reject_repeated(
+        &self,
+        name: &str,
+        password: &str,
+        guess: GuessKey,
+        repeated: RepeatedFailure,
+    ) -> Result<()> {
+        let AuthView { view, is_confirmed } = self.auth_view().await?;
+        if !is_auth_enabled(&view)? || self.guess_key(name, password, &view)? != guess {
+            return Ok(());
+        }
+        drop(view);
+        // Otherwise anyone could flood the audit log.
+        if repeated.is_counted {
+            self.audit_wrong_password(name);
+        }
+        Runtime::sleep_until(repeated.reject_at).await;
+        Err(wrong_password_error(is_confirmed))
+    }
+
+    fn guess_key(&self, name: &str, password: &str, view: &View) -> Result<GuessKey> {
+        let stored = view.query(|state| User::read(state, name))?.unwrap_or_default().password_hash;
+        Ok(self.auth.sessions.key(&[name, password, &stored]))
+    }
+
+    fn audit_wrong_password(&self, name: &str) {
+        self.audit(Some(name), "login", "", Some("wrong name or password"));
+    }
+}
+
+fn wrong_password_error(is_confirmed: bool) -> Error {
+    if is_confirmed { ServiceError::WrongPassword.into() } else { unconfirmed_error() }
 }
 
 fn user_caller(name: &str, proof: Proof) -> Arc<Caller> {

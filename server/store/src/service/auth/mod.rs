@@ -59,7 +59,7 @@ pub(super) struct Authenticator {
 impl Authenticator {
     pub(super) fn new(token_ttl: Duration) -> Self {
         let sessions = SessionCache::new(token_ttl);
-        let throttle = LoginThrottle::new();
+        let throttle = LoginThrottle::new(password::RUNNING_MAX);
         let hasher = PasswordPool::new();
         Self {
             is_enabled: AtomicBool::new(false),

@@ -9,11 +9,11 @@ use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
 use rand::Rng;
 
-use crate::service::limiter::WorkLimiter;
+use crate::service::limiter::{WorkLimiter, WorkPermit};
 use crate::service::{Error, Result, ServiceError};
 
 /// Each hash takes a thread and 19 MiB.
-const RUNNING_MAX: usize = 2;
+pub(super) const RUNNING_MAX: u32 = 2;
 /// The highest cost that a client-supplied hash may impose on each login.
 const MEMORY_KIB_MAX: u32 = 64 << 10;
 const PASSES_MAX: u32 = 10;
@@ -33,7 +33,7 @@ pub(super) struct PasswordPool(WorkLimiter);
 
 impl PasswordPool {
     pub(super) fn new() -> Self {
-        Self(WorkLimiter::new(RUNNING_MAX))
+        Self(WorkLimiter::new(RUNNING_MAX as usize))
     }
 
     /// Returns the hash to store.
@@ -45,12 +45,21 @@ impl PasswordPool {
             NewPassword::Plain(plain) => plain,
         };
         let salt = random::<SALT_BYTES>();
-        let hash = self.run(move || hash(&plain, &salt)).await?;
+        let hash = self.acquire().await.run(move || hash(&plain, &salt)).await?;
         hash.ok_or_else(|| Error::Internal("the password could not be hashed".to_owned()))
     }
 
+    pub(super) async fn acquire(&self) -> HashPermit {
+        HashPermit(self.0.acquire().await)
+    }
+}
+
+/// The permit for one hash.
+pub(super) struct HashPermit(WorkPermit);
+
+impl HashPermit {
     /// Takes equally long without a stored hash, so timing does not reveal which users exist.
-    pub(super) async fn verify(&self, password: &str, stored: &str) -> Result<bool> {
+    pub(super) async fn verify(self, password: &str, stored: &str) -> Result<bool> {
         let password = password.to_owned();
         let stored = stored.to_owned();
         self.run(move || match PasswordHash::new(&stored) {
@@ -64,8 +73,8 @@ impl PasswordPool {
         .await
     }
 
-    async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
-        let permit = self.0.acquire().await;
+    async fn run<T: Send + 'static>(self, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+        let Self(permit) = self;
         let done = Runtime::spawn_blocking(move || (work(), permit)).await;
         done.map(|(result, _)| result).map_err(|error| Error::Internal(format!("password hashing failed: {error}")))
     }

@@ -13,7 +13,7 @@ use quorate_check::history::Violation;
 pub(super) use self::credentials::identities;
 use self::credentials::{Expiry, expiry, local_window};
 use super::Run;
-use crate::api::auth::{AuthRequest, Change, Credential, ROOT};
+use crate::api::auth::{AuthRequest, Change, Credential, Login, ROOT};
 use crate::api::kv::KvRequest;
 use crate::api::lease::LeaseRequest;
 use crate::api::lock::LockRequest;
@@ -28,7 +28,7 @@ const NEEDS_PERMISSION: &str = "every served request is authorized";
 const HAS_A_REASON: &str = "no authorized request is denied";
 const ENDS: &str = "a revoked or expired token is rejected";
 const LIVES: &str = "a valid token is accepted";
-const THROTTLED: &str = "authentication is throttled after three wrong passwords";
+const THROTTLED: &str = "authentication is throttled after three new wrong passwords";
 
 const CHANGES: Goal = ("changes of users and roles", 5_000);
 const BY_TOKEN: Goal = ("requests served for a token", 1_700);
@@ -211,8 +211,10 @@ fn check_throttle(run: &Run<'_>, calls: &[Call], coverage: &mut Coverage) -> Res
     if run.environment.has_clock_steps || run.environment.evicts_failures {
         return Ok(());
     }
+    // A node does not count a wrong password again.
+    let is_new = |call: &Call| run.calls.iter().filter(|it| password_of(it) == password_of(call)).count() == 1;
     for call in calls.iter().filter(|call| user(call).is_some()) {
-        let mut failures = calls.iter().filter(|it| user(it) == user(call) && is_denied(it));
+        let mut failures = calls.iter().filter(|it| user(it) == user(call) && is_denied(it) && is_new(it));
         let Some(third) = failures.nth(FREE_ATTEMPTS - 1).filter(|it| it.completed_ns <= call.sent_ns) else {
             continue;
         };
@@ -222,4 +224,11 @@ fn check_throttle(run: &Run<'_>, calls: &[Call], coverage: &mut Coverage) -> Res
         coverage.count(THROTTLED_LOGINS);
     }
     Ok(())
+}
+
+fn password_of(call: &Call) -> Option<&Login> {
+    match (&call.request, &call.credential) {
+        (Request::Auth(AuthRequest::Login(login)), _) | (_, Credential::Password(login)) => Some(login),
+        _ => None,
+    }
 }

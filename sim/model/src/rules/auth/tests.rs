@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::api::auth::{Access, AuthResponse, Login, NewPassword};
+use crate::api::auth::{Access, AuthResponse, NewPassword};
 use crate::api::{KeyRange, Response};
 use crate::testing::{TestRun, get, put};
 
@@ -153,11 +153,14 @@ fn a_replayed_write_keeps_a_token_alive() {
 
 #[test]
 fn the_fourth_guess_waits() {
-    for (pause_ms, violated) in [(250, None), (1, Some(THROTTLED))] {
+    let different = ["a", "b", "c", "d"];
+    for (pause_ms, passwords, violated) in
+        [(250, different, None), (1, different, Some(THROTTLED)), (1, ["a"; 4], None)]
+    {
         let mut run = with_ann();
-        for _ in 0..4 {
+        for password in passwords {
             run.wait(Duration::from_millis(pause_ms));
-            let guess = Request::Auth(AuthRequest::Login(Login { password: "two", ..ANN }));
+            let guess = Request::Auth(AuthRequest::Login(Login { password, ..ANN }));
             run.call_with(guess, UNAUTHENTICATED).operation = 0;
         }
         assert_eq!(run.violated(), violated);

@@ -15,7 +15,7 @@ use self::accounts::{ADMIN, Account, GUEST, WORKERS};
 use super::{Draw, Task};
 use crate::workload::client::Session;
 use crate::workload::features::Feature;
-use crate::workload::passwords::{OTHER, USUAL};
+use crate::workload::passwords::{OTHER, USUAL, draw_guess};
 
 const OPERATIONS_MAX: u32 = 300;
 
@@ -137,7 +137,9 @@ pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
         // A node throttles everybody after 21 failures, so each client guesses only once.
         45..48 if !draw.memory.auth.has_guessed => {
             let guess = |password| AuthRequest::Login(Login { password, ..GUEST.login }).into();
-            with(Credential::None, Task::Sequence([OTHER, "", OTHER, USUAL].map(guess).into()))
+            let old = draw.one_of(&[OTHER, ""]);
+            let [first, second, third] = [(); 3].map(|()| draw_guess(draw.rng));
+            with(Credential::None, Task::Sequence([first, second, third, USUAL, old, old].map(guess).into()))
         }
         // Uses a token beyond the shortest TTL.
         48..51 if draw.has(Feature::Options) => {
