@@ -42,10 +42,6 @@ impl KeyRangeSet {
         added
     }
 
-    pub(crate) fn covers(&self, range: &KeyRange) -> bool {
-        self.last_from(range.first()).is_some_and(|(_, end)| RangeEnd::of(range) <= *end)
-    }
-
     /// The end of the range that contains this key.
     pub(crate) fn end_of(&self, key: &Bytes) -> Option<&RangeEnd> {
         self.last_from(key).map(|(_, end)| end).filter(|end| RangeEnd::Before(key.clone()) < **end)
@@ -69,7 +65,7 @@ impl FromIterator<KeyRange> for KeyRangeSet {
 
 impl RangeEnd {
     /// An empty range counts as its first key.
-    fn of(range: &KeyRange) -> Self {
+    pub(crate) fn of(range: &KeyRange) -> Self {
         match range {
             KeyRange::From(_) => Self::Open,
             KeyRange::Between(first, end) if first < end => Self::Before(end.clone()),
@@ -117,9 +113,8 @@ mod tests {
                 let is_in = ranges.iter().any(|range| range.contains(&key));
                 prop_assert_eq!(added.iter().filter(|range| range.contains(&key)).count(), usize::from(is_in));
                 prop_assert_eq!(set.end_of(&key).is_some(), is_in);
-                prop_assert_eq!(set.covers(&KeyRange::Key(key)), is_in);
             }
-            prop_assert!(ranges.iter().all(|range| set.covers(range)));
+            prop_assert!(ranges.iter().all(|range| set.end_of(range.first()) >= Some(&RangeEnd::of(range))));
         }
     }
 }

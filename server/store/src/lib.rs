@@ -95,7 +95,9 @@ pub mod inside {
     pub use crate::migration::Migration;
     pub use crate::observability::log_level::{LogLevelControl, register_log_level};
     pub use crate::service::memory::{LIMIT_MIB_MIN, default_limit as default_memory_limit, scale_to_memory};
-    pub use crate::service::{AuditEvent, Auditor, Budgets, EtcdSeal, InitialSettings, RootPassword, StoreOptions};
+    pub use crate::service::{
+        AuditEvent, Auditor, Budgets, CachingKv, EtcdSeal, InitialSettings, RootPassword, StoreOptions,
+    };
     pub use crate::tuning::knobs;
     pub use crate::util::name::{NAME_RULE, is_name};
     pub use crate::util::version::ETCD_VERSION;

@@ -135,7 +135,11 @@ impl Subject for ServerSubject {
     }
 
     fn machine(&self) -> Arc<dyn StateMachine> {
-        if self.0.is_library() { library::journal::beside_store() } else { Arc::new(quorate_kv::Kv) }
+        if self.0.is_library() {
+            library::journal::beside_store()
+        } else {
+            Arc::new(quorate_store::inside::CachingKv::default())
+        }
     }
 
     fn costs(&self) -> Costs {

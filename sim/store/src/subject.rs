@@ -12,6 +12,7 @@ use quorate_sim::hosted::HostedProgram;
 use quorate_sim::plan::Workload;
 use quorate_sim::platform::SimPlatform;
 use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, Serials, Subject};
+use quorate_store::inside::CachingKv;
 use quorate_store::{Error, Reason, Store};
 
 use crate::commands::{self, ABSENT_KEY};
@@ -57,7 +58,7 @@ impl Subject for StoreSubject {
     }
 
     fn machine(&self) -> Arc<dyn StateMachine> {
-        Arc::new(Kv)
+        Arc::new(CachingKv::default())
     }
 
     fn hosted_program(&self) -> Option<Arc<dyn HostedProgram>> {

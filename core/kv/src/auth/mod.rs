@@ -15,6 +15,7 @@
 mod caller;
 mod command;
 mod permissions;
+mod role_keys;
 #[cfg(test)]
 mod tests;
 mod users;
@@ -27,6 +28,10 @@ pub use self::command::{
     AuthAdminError, AuthCommand, AuthResponse, NAME_BYTES_MAX, Password, RolePermission, UserRole,
 };
 pub use self::permissions::{PermissionError, Permissions};
+pub(crate) use self::role_keys::NoCache;
+// For our own crates: they may change in any release.
+#[doc(hidden)]
+pub use self::role_keys::{RoleCache, RoleKeys};
 pub(crate) use self::users::{AUTH_STATUS, USER};
 pub use self::users::{Access, AuthStatus, Permission, ROOT, Role, User};
 use crate::command::legacy;
@@ -38,6 +43,7 @@ pub const VERSION: u32 = crate::V3_AUTH;
 /// Authorizes a command and calls `execute`, with the user name unless the caller has all permissions.
 pub(crate) fn apply(
     version: u32,
+    roles: &dyn RoleCache,
     command: &Bytes,
     state: &mut dyn StateMut,
     execute: impl FnOnce(Option<&str>, &Bytes, &mut dyn StateMut) -> Bytes,
@@ -46,7 +52,7 @@ pub(crate) fn apply(
         Ok(signed) => signed,
         Err(malformed) => return legacy::invalid(revision(state), malformed.0),
     };
-    let response = Permissions::of(state, &caller).and_then(|permissions| {
+    let response = Permissions::cached(state, &caller, roles).and_then(|permissions| {
         if !AuthCommand::matches(&command) {
             permissions.command(version, state, &command)?;
             return Ok(execute(permissions.limited_user(), &command, state));

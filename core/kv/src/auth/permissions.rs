@@ -7,9 +7,10 @@ use prost::Message as _;
 use quorate_core::{StateMut, StateRef};
 
 use super::caller::{Caller, Proof};
-use super::users::{Access, AuthStatus, Permission, ROOT, Role, User};
+use super::role_keys::{KeyUnion, NoCache, RoleCache, RoleKeys};
+use super::users::{AuthStatus, ROOT, User};
 use crate::api::{Request, TxnRequest};
-use crate::key_range_set::{KeyRangeSet, RangeEnd};
+use crate::key_range_set::RangeEnd;
 use crate::{IdempotentCommand, KeyRange, KvCommand, PutCommand, V4_WORK_BUDGET, each_attached};
 
 /// The first bytes of the response to an unauthorized command: field 20, which no other response has.
@@ -60,8 +61,8 @@ struct Grants {
     name: String,
     proof: Proof,
     user: User,
-    readable: KeyRangeSet,
-    writable: KeyRangeSet,
+    readable: KeyUnion,
+    writable: KeyUnion,
 }
 
 impl Permissions {
@@ -70,7 +71,20 @@ impl Permissions {
     /// # Errors
     /// Authentication is enabled, and the caller is not a valid user.
     pub fn of(state: &(impl StateRef + ?Sized), caller: &Caller) -> Result<Self, PermissionError> {
-        let is_auth_enabled = AuthStatus::read(state).is_required;
+        Self::cached(state, caller, &NoCache)
+    }
+
+    /// As [`of`](Self::of), but reads only the roles that are not in the cache.
+    ///
+    /// # Errors
+    /// As [`of`](Self::of).
+    #[doc(hidden)]
+    pub fn cached(
+        state: &(impl StateRef + ?Sized),
+        caller: &Caller,
+        cache: &dyn RoleCache,
+    ) -> Result<Self, PermissionError> {
+        let AuthStatus { is_required: is_auth_enabled, revision } = AuthStatus::read(state);
         let (name, proof) = match caller {
             Caller::User { name, proof } if is_auth_enabled => (name, *proof),
             Caller::Anonymous if is_auth_enabled => return Err(PermissionError::Anonymous),
@@ -85,12 +99,10 @@ impl Permissions {
         if user.has(ROOT) {
             return Ok(Self { is_auth_enabled, grants: None });
         }
-        let roles = user.roles.iter().filter_map(|role| Role::read(state, role));
-        let permissions: Vec<_> = roles.flat_map(|role| role.permissions).collect();
-        let all_but =
-            |only: Access| permissions.iter().filter(|one| one.access() != only).map(Permission::key_range).collect();
-        let readable = all_but(Access::Write);
-        let writable = all_but(Access::Read);
+        let keys_of = |role: &String| cache.get_or_read(revision, role, &|| RoleKeys::read(state, role));
+        let roles: Vec<_> = user.roles.iter().map(keys_of).collect();
+        let readable = KeyUnion::readable(&roles);
+        let writable = KeyUnion::writable(&roles);
         let grants = Grants { name: name.clone(), proof, user, readable, writable };
         Ok(Self { is_auth_enabled, grants: Some(Box::new(grants)) })
     }
@@ -204,7 +216,7 @@ impl Grants {
 }
 
 /// Whether all keys of a lease are in a set. Visits at most one key per range of the set.
-fn has_keys_of(set: &KeyRangeSet, state: &(impl StateRef + ?Sized), lease: i64) -> bool {
+fn has_keys_of(set: &KeyUnion, state: &(impl StateRef + ?Sized), lease: i64) -> bool {
     let mut from = Bytes::new();
     loop {
         let mut next = None;

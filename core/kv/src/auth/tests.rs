@@ -197,9 +197,19 @@ proptest! {
     #[test]
     fn a_range_is_covered_if_each_of_its_keys_is(
         granted in prop::collection::vec(range(), 0..6),
+        in_first_role in 0..6_usize,
         requested in prop::collection::vec(range(), 20),
     ) {
-        let fixture = Fixture::new(granted.iter().map(|(key, end)| (Access::Read, key.clone(), end.clone())));
+        let (first, second) = granted.split_at(in_first_role.min(granted.len()));
+        let mut fixture = Fixture::new(first.iter().map(|(key, end)| (Access::Read, key.clone(), end.clone())));
+        let grants = second.iter().cloned().map(|(key, range_end)| {
+            let permission = Some(Permission { access: Access::Read.into(), key, range_end });
+            AuthCommand::GrantPermission(RolePermission { role: "second".to_owned(), permission })
+        });
+        let add_role = [AuthCommand::AddRole("second".to_owned()), AuthCommand::GrantRole(pair("ann", "second"))];
+        for command in add_role.into_iter().chain(grants) {
+            fixture.administer(command).expect("a valid command");
+        }
         let permissions = Permissions::of(&fixture.0, &ann(Proof::Certificate(()))).expect("the user exists");
         // These keys are longer than any bound and include a greater byte, so every gap contains one.
         let digits = |number: u8| [number / 16, number / 4 % 4, number % 4];

@@ -29,14 +29,28 @@ use crate::{
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Kv;
 
-impl StateMachine for Kv {
-    fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
+impl Kv {
+    /// As [`apply`](StateMachine::apply), but reads only the roles that are not in the cache.
+    #[doc(hidden)]
+    pub fn apply_cached(
+        self,
+        roles: &dyn auth::RoleCache,
+        context: &Context,
+        command: &Bytes,
+        state: &mut dyn StateMut,
+    ) -> Bytes {
         if context.version < V3_AUTH {
             return write_idempotent(context, None, command, state);
         }
-        auth::apply(context.version, command, state, |user, command, state| {
+        auth::apply(context.version, roles, command, state, |user, command, state| {
             write_idempotent(context, user, command, state)
         })
+    }
+}
+
+impl StateMachine for Kv {
+    fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
+        self.apply_cached(&auth::NoCache, context, command, state)
     }
 
     fn version(&self) -> u32 {

@@ -39,7 +39,7 @@ use quorate::{Consistency, Node, View};
 use quorate_kv::api::ResponseHeader;
 use tokio::sync::{OnceCell, Semaphore};
 
-pub use self::auth::{AuditEvent, Auditor, RootPassword};
+pub use self::auth::{AuditEvent, Auditor, CachingKv, RootPassword};
 pub(crate) use self::auth::{Authz, Credentials, NewPassword, RootCheck, RootLockout};
 pub use self::cluster::EtcdSeal;
 pub(crate) use self::cluster::{MemberInfo, MemberTable, SnapshotPiece};

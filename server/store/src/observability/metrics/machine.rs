@@ -8,13 +8,15 @@ use std::time::Duration;
 use quorate::{Bytes, Context, StateMachine, StateMut, StateRef};
 use quorate_kv::api::{Request, Response, TxnResponse};
 use quorate_kv::auth::Caller;
-use quorate_kv::{IdempotentCommand, Kv, KvCommand, KvOutcome, KvResponse};
+use quorate_kv::{IdempotentCommand, KvCommand, KvOutcome, KvResponse};
 
 use super::page::MetricsPage;
+use crate::service::CachingKv;
 
-/// [`Kv`] with counters for the operations in its responses. The state does not depend on the counts.
+/// [`CachingKv`] with counters for the operations in its responses. The state does not depend on the counts.
 #[derive(Debug, Default)]
 pub(crate) struct CountingKv {
+    kv: CachingKv,
     puts: AtomicU64,
     deletes: AtomicU64,
     ranges: AtomicU64,
@@ -25,25 +27,25 @@ pub(crate) struct CountingKv {
 #[deny(clippy::missing_trait_methods)]
 impl StateMachine for CountingKv {
     fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
-        let response = Kv.apply(context, command, state);
+        let response = self.kv.apply(context, command, state);
         self.count(command, &response);
         response
     }
 
     fn next_deadline(&self, context: &Context, state: &dyn StateRef) -> Option<Duration> {
-        Kv.next_deadline(context, state)
+        self.kv.next_deadline(context, state)
     }
 
     fn on_deadline(&self, context: &Context, state: &mut dyn StateMut) {
-        Kv.on_deadline(context, state);
+        self.kv.on_deadline(context, state);
     }
 
     fn version(&self) -> u32 {
-        Kv.version()
+        self.kv.version()
     }
 
     fn layout(&self) -> quorate::Layout {
-        Kv.layout()
+        self.kv.layout()
     }
 }
 

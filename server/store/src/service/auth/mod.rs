@@ -13,6 +13,7 @@ mod authenticate;
 mod authorize;
 mod login_throttle;
 mod password;
+mod role_cache;
 mod sessions;
 mod token;
 mod users;
@@ -33,11 +34,13 @@ pub use self::audit::{AuditEvent, Auditor};
 pub(crate) use self::authenticate::Credentials;
 pub(crate) use self::authorize::{Authz, RootCheck};
 pub(crate) use self::password::NewPassword;
+pub use self::role_cache::CachingKv;
 pub(crate) use self::users::RootLockout;
 pub use self::users::RootPassword;
 
 use self::login_throttle::LoginThrottle;
 use self::password::PasswordPool;
+use self::role_cache::NewestRoles;
 use self::sessions::SessionCache;
 use super::memory::MemoryAccount;
 use super::origin::ClientOrigin;
@@ -51,6 +54,7 @@ pub(super) struct Authenticator {
     /// Whether this node has yet to set root's password. Until then the store may be unprotected.
     awaits_root: AtomicBool,
     sessions: SessionCache,
+    roles: NewestRoles,
     throttle: LoginThrottle,
     hasher: PasswordPool,
     auditor: OnceLock<Box<dyn Auditor>>,
@@ -65,6 +69,7 @@ impl Authenticator {
             is_enabled: AtomicBool::new(false),
             awaits_root: AtomicBool::new(false),
             sessions,
+            roles: NewestRoles::default(),
             throttle,
             hasher,
             auditor: OnceLock::new(),
@@ -138,7 +143,7 @@ impl Service {
 
     /// The caller's permissions in this state.
     pub(crate) fn permissions(&self, view: &View) -> Result<Permissions> {
-        let permissions = view.query(|state| Permissions::of(state, self.caller()))?;
+        let permissions = view.query(|state| Permissions::cached(state, self.caller(), &self.auth.roles))?;
         self.set_auth_hint(permissions.as_ref().map_or(true, Permissions::is_auth_enabled));
         permissions.map_err(|why| self.permission_error(why))
     }
