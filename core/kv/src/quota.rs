@@ -26,7 +26,8 @@ pub struct Settings {
     /// The limit on a transaction's comparisons, and on its operations. A nested one gets what its parent leaves.
     pub txn_ops_max: u32,
     /// The [work](crate::txn_work) budget of a writing transaction, from version
-    /// [`V4_WORK_BUDGET`](crate::V4_WORK_BUDGET) on.
+    /// [`V4_WORK_BUDGET`](crate::V4_WORK_BUDGET) on. From version 7 on, a transaction gets this budget for each 128
+    /// operations that it needs of [`txn_ops_max`](Self::txn_ops_max), rounded up.
     pub work_max: Work,
 }
 

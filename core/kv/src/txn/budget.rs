@@ -14,9 +14,10 @@ use crate::mvcc::history::{record_as_of, stored_record};
 use crate::mvcc::range::check_revision;
 use crate::mvcc::state::HistoryState;
 use crate::mvcc::visible::Visible;
+use crate::quota::Quota;
 use crate::rows::RevisionCounter;
 use crate::tuning::APPLY;
-use crate::{KeyRange, KvError, KvResult};
+use crate::{KeyRange, KvError, KvResult, Settings};
 
 /// The cost of writing the rows of a put.
 const PUT: Work = Work::rows(5);
@@ -38,9 +39,10 @@ pub(crate) const READ_ONLY_TIMES: u64 = 100;
 /// [`KvError::TooMuchWork`], or the transaction is not valid.
 pub fn txn_work(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> KvResult<Work> {
     let quota = HistoryState::read(state).map(|history| history.quota).unwrap_or_default();
-    check_size(txn, quota.work_max())?;
+    let work_max = work_max_for(txn, quota);
+    check_size(txn, work_max)?;
     txn.check_within(quota.txn_ops_max())?;
-    plan_within(state, RevisionCounter::read(state).unwrap_or_default(), txn, quota.work_max()).map(|(_, work)| work)
+    plan_within(state, RevisionCounter::read(state).unwrap_or_default(), txn, work_max).map(|(_, work)| work)
 }
 
 impl TxnRequest {
@@ -62,6 +64,15 @@ impl TxnRequest {
         Work::rows(self.parts(1))
     }
 
+    /// The lowest [`Settings::txn_ops_max`] that admits the transaction.
+    fn ops_needed(&self) -> usize {
+        let nested = self.success.iter().chain(&self.failure).filter_map(|op| match &op.request {
+            Some(Request::Txn(inner)) => Some(inner.ops_needed()),
+            _ => None,
+        });
+        self.compare.len().max(self.success.len()).max(self.failure.len()) + nested.max().unwrap_or(0)
+    }
+
     fn parts(&self, depth: u64) -> u64 {
         let inner = self.success.iter().chain(&self.failure).map(|op| match &op.request {
             Some(Request::Txn(inner)) => depth + inner.parts(depth + 1),
@@ -69,6 +80,15 @@ impl TxnRequest {
         });
         self.compare.len() as u64 * depth + inner.sum::<u64>()
     }
+}
+
+/// The budget of a transaction. One that needs more than the default [`Settings::txn_ops_max`] gets as much as the
+/// transactions into which it could be split. Otherwise raising that limit would not admit it.
+pub(crate) fn work_max_for(txn: &TxnRequest, quota: Quota) -> Work {
+    let ops = (txn.ops_needed() as u64).clamp(1, quota.txn_ops_max().into());
+    let budgets = ops.div_ceil(Settings::default().txn_ops_max.into());
+    let Work { rows, bytes } = quota.work_max();
+    Work { rows: rows.saturating_mul(budgets), bytes: bytes.saturating_mul(budgets) }
 }
 
 /// Rejects a transaction whose validation alone would exceed the budget.

@@ -24,7 +24,10 @@ use crate::mvcc::{history, sweep};
 use crate::quota::Quota;
 use crate::rows::{RECORD, RevisionCounter, revision};
 use crate::tuning::APPLY;
-use crate::{KeyRange, KvError, KvOutcome, KvResult, Reserve, V2_QUOTAS, V4_WORK_BUDGET, V6_ETCD_MIGRATION, lease};
+use crate::{
+    KeyRange, KvError, KvOutcome, KvResult, Reserve, V2_QUOTAS, V4_WORK_BUDGET, V6_ETCD_MIGRATION, V7_COMPACTION_PACE,
+    lease,
+};
 
 /// The most bytes of keys and values in the response to a write.
 ///
@@ -54,7 +57,11 @@ pub(crate) fn apply(
     quota: Quota,
     txn: &TxnRequest,
 ) -> KvResult<KvOutcome> {
-    let work_max = (version >= V4_WORK_BUDGET).then(|| quota.work_max());
+    let work_max = match version {
+        ..V4_WORK_BUDGET => None,
+        V4_WORK_BUDGET..V7_COMPACTION_PACE => Some(quota.work_max()),
+        _ => Some(budget::work_max_for(txn, quota)),
+    };
     work_max.map_or(Ok(()), |work_max| budget::check_size(txn, work_max))?;
     txn.check_within(quota.txn_ops_max())?;
     quota.check_write(current, txn.may_put())?;
@@ -121,7 +128,7 @@ fn read(
     let quota = HistoryState::read(state).map(|history| history.quota).unwrap_or_default();
     txn.check_within(quota.txn_ops_max())?;
     quota.check_write(RevisionCounter::default(), false)?;
-    let Work { rows, bytes } = quota.work_max();
+    let Work { rows, bytes } = budget::work_max_for(txn, quota);
     let work_max = Work { rows: rows.saturating_mul(READ_ONLY_TIMES), bytes: bytes.saturating_mul(READ_ONLY_TIMES) };
     let (work_max, held_max) = if txn.is_small() { (Work::UNLIMITED, u64::MAX) } else { (work_max, bytes) };
     let metered = MeteredState::new(state, work_max);

@@ -2,7 +2,7 @@
 
 use quorate_core::Work;
 use quorate_kv::api::{Compare, CompareResult, CompareTarget, Operand, PutRequest, RangeRequest, Request, TxnRequest};
-use quorate_kv::{KvCommand, KvError, Settings, V4_WORK_BUDGET, range, read_txn, txn_work, usage};
+use quorate_kv::{KvCommand, KvError, Settings, V4_WORK_BUDGET, V7_COMPACTION_PACE, range, read_txn, txn_work, usage};
 
 use crate::store::{TestStore, bytes, delete, get, key, put, puts, txn};
 
@@ -171,4 +171,24 @@ fn a_read_only_transaction_has_a_hundred_times_the_budget() {
     // Besides the keys: 32 rows for the scan, and the revision.
     let read = |keys| read_txn(&store.state, &comparing(vec![older("k", &key(keys), 99)])).map(|done| done.succeeded);
     assert_eq!((read(67), read(68)), (Ok(true), Err(KvError::TooMuchWork)));
+}
+
+#[test]
+fn raising_the_operation_limit_admits_a_long_transaction_from_version_7() {
+    for (version, error) in [(V7_COMPACTION_PACE - 1, Some(KvError::TooMuchWork)), (V7_COMPACTION_PACE, None)] {
+        let mut store = TestStore::new(version);
+        store.execute(KvCommand::SetLimits(Settings::new(0, 20_000))).expect("settings");
+        assert_eq!(store.execute(KvCommand::Txn(txn(puts(0..20_000, 0)))).err(), error);
+    }
+}
+
+#[test]
+fn a_transaction_has_one_budget_for_each_128_operations() {
+    let mut store = TestStore::new(V7_COMPACTION_PACE);
+    // A new key costs 7 rows, and 8 in a nested transaction.
+    let nested = |count| txn([Request::Txn(txn(puts(0..count, 0)))]);
+    store.limit_work(Work { rows: 100 * 7, ..Work::UNLIMITED });
+    let fits = |txn| txn_work(&store.state, &txn).is_ok();
+    assert_eq!([128, 129, 200, 201].map(|count| fits(txn(puts(0..count, 0)))), [false, true, true, false]);
+    assert_eq!([127, 128].map(|count| fits(nested(count))), [false, true]);
 }

@@ -12,6 +12,8 @@ const LIMITS_VERSION: u32 = 2;
 pub(crate) const BUDGET_VERSION: u32 = 4;
 /// The machine version from which batches pay for all of their background work, and a compaction drops previous values.
 pub(crate) const PACE_VERSION: u32 = 7;
+/// The machine version from which a long transaction has a multiple of the budget.
+const SCALED_BUDGET_VERSION: u32 = 7;
 
 /// What a value counts in addition to its own length and its key's.
 pub(crate) const OVERHEAD_BYTES: u64 = 64;
@@ -147,6 +149,7 @@ impl State {
         }
         self.check_alarms(txn.ops().flat_map(TxnOp::flattened).any(|op| matches!(op, TxnOp::Put(_))))?;
         let has_budget = context.version >= BUDGET_VERSION && !txn.only_reads();
+        let limits = if context.version >= SCALED_BUDGET_VERSION { scaled_for(txn, limits) } else { limits };
         if has_budget && self.work(txn).least.exceeds(&limits) { Err(Rejection::TooMuchWork) } else { Ok(()) }
     }
 
@@ -157,6 +160,14 @@ impl State {
         let is_full = || self.cluster.has_alarm(AlarmKind::NoSpace) || self.is_over_quota();
         if grows && is_full() { Err(Rejection::NoSpace) } else { Ok(()) }
     }
+}
+
+/// A transaction has one work budget for each 128 operations that it needs.
+fn scaled_for(txn: &Txn, limits: Limits) -> Limits {
+    let budgets = ops_needed(txn).div_ceil(Limits::default().txn_ops_max).max(1);
+    let [txn_rows_max, txn_bytes_max] =
+        [limits.txn_rows_max, limits.txn_bytes_max].map(|it| it.saturating_mul(budgets));
+    Limits { txn_rows_max, txn_bytes_max, ..limits }
 }
 
 /// How many levels of transactions a transaction may contain.
