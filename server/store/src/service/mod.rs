@@ -72,6 +72,7 @@ use self::diagnostics::{RevisionSamples, SampleRing};
 use self::error::Result;
 use self::kv::{PageCounts, ScanLimits};
 use self::limiter::WorkLimiter;
+use self::lock::QueueReads;
 use self::memory::{MemoryAccount, MemoryPool};
 use self::renewals::RenewalQueue;
 use self::watch::WatchHub;
@@ -99,6 +100,7 @@ pub(crate) struct SharedService {
     local_memory: MemoryAccount,
     heavy_txns: WorkLimiter,
     renewals: RenewalQueue,
+    queue_reads: QueueReads,
     observer: OnceLock<Arc<dyn RequestObserver>>,
     revision_samples: RevisionSamples,
     metric_samples: SampleRing,
@@ -149,6 +151,7 @@ impl Service {
             local_memory: memory.account(),
             heavy_txns: WorkLimiter::new(1),
             renewals: RenewalQueue::default(),
+            queue_reads: QueueReads::default(),
             observer: OnceLock::new(),
             revision_samples: RevisionSamples::new(),
             metric_samples: SampleRing::new(),

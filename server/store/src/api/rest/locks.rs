@@ -75,7 +75,7 @@ async fn wait(api: &RestApi, write: &RestWrite) -> RestResult {
 pub(crate) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
     let name = path_name(&uri)?;
-    let state = api.store.lock_state(&name, 0).await?;
+    let state = api.store.lock_state(&name).await?;
     let holder = state.holder.map(|holder| {
         let key = percent::encode(&holder.key);
         let lease = lease_text(holder.lease);

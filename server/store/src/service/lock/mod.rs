@@ -13,13 +13,14 @@ use futures_channel::oneshot;
 use openraft_rt::{AsyncRuntime, Instant, Select2, Select3};
 use quorate::inside::{Moment, Runtime};
 use quorate::{Bytes, Consistency, Reason};
-use quorate_core::{StateRef, probe};
+use quorate_core::probe;
 use quorate_kv::KvError;
 use quorate_kv::api::{Compare, CompareTarget, KeyValue, Operand, PutRequest, Request, TxnResponse};
 
 pub(crate) use self::queue::{ElectionObserver, LOCK_TTL_S, LockKey};
-use self::queue::{first_key_range, range_results, txn};
-use self::state::LockState;
+use self::queue::{range_results, txn};
+pub(super) use self::state::QueueReads;
+use self::state::{LockState, QueueKeys, QueueScan};
 use super::uncancellable::uncancellable;
 use super::{Error, Idempotency, Result, Service};
 use crate::tuning::LOCK;
@@ -74,7 +75,7 @@ impl Service {
             self.renew(Vec::new(), idempotency).await.map_err(Error::before_write)?;
         }
         if request.wait == Some(Duration::ZERO)
-            && let Some(holder) = self.lock_state(&request.name, 0).await?.holder
+            && let Some(holder) = self.lock_state(&request.name).await?.holder
             && request.key(request_id).is_none_or(|own| own != holder.key)
         {
             return Ok(LockOutcome::TimedOut(holder));
@@ -89,17 +90,15 @@ impl Service {
         response.unwrap_or_else(|_| Err(Error::unexpected_response()))
     }
 
-    /// The current queue of a lock, as seen from the entry with this fencing token.
-    pub(crate) async fn lock_state(&self, name: &Bytes, token: i64) -> Result<LockState> {
-        let view = self.view(Consistency::Linearizable).await?;
-        let name = name.clone();
-        self.permissions(&view)?.read(&first_key_range(&name).key_range())?;
-        Ok(self.query(&view, move |state: &dyn StateRef| LockState::read(state, &name, token)).await?)
+    /// The current queue of a lock.
+    pub(crate) async fn lock_state(&self, name: &Bytes) -> Result<LockState> {
+        self.view(Consistency::Linearizable).await?;
+        self.read_queue(QueueScan { name: name.clone(), keys: QueueKeys::Leased, revision: None }, None).await
     }
 
     /// Releases a lock. The transaction succeeds if the holder has this fencing token.
     pub(crate) async fn unlock(&self, name: Bytes, token: i64, idempotency: &Idempotency) -> Result<TxnResponse> {
-        let holder = self.lock_state(&name, 0).await?.holder.filter(|holder| holder.create_revision == token);
+        let holder = self.lock_state(&name).await?.holder.filter(|holder| holder.create_revision == token);
         // No key has a negative revision.
         let (key, revision) =
             holder.map_or_else(|| (LockKey::new(name.clone(), 0).key, -1), |holder| (holder.key, token));
@@ -243,7 +242,7 @@ impl<'a> LockWaiter<'a> {
         let is_retry = self.is_retry();
         let mut is_fresh = !is_retry;
         loop {
-            let queue = store.lock_state(&self.lock_key.name, self.lock_key.revision).await?;
+            let queue = store.position(&self.lock_key, QueueKeys::Leased).await?;
             let Some(own) = queue.own else { return Ok(LockOutcome::Lost) };
             let Some((before, holder)) = queue.predecessor.zip(queue.holder) else {
                 return Ok(if self.confirm(&own, is_fresh).await? {
@@ -255,7 +254,7 @@ impl<'a> LockWaiter<'a> {
             };
             self.may_dequeue = true;
             is_fresh = false;
-            let changed = store.wait_for_deletion(store.header(queue.revision), [&before.key, &own.key]);
+            let changed = store.wait_for_deletion(store.header(queue.revision), [&before, &own.key]);
             match limit.map(|limit| limit.saturating_sub(started.elapsed())) {
                 None => changed.await?,
                 Some(Duration::ZERO) => return Ok(LockOutcome::TimedOut(holder)),

@@ -5,14 +5,15 @@ use std::collections::VecDeque;
 
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
-use quorate::{Bytes, Reason};
+use quorate::{Bytes, Consistency, Reason};
 use quorate_core::probe;
 use quorate_kv::api::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, Event, KeyValue, Operand, PutRequest, RangeRequest,
-    Request, Response, ResponseHeader, SortOrder, SortTarget, TxnRequest, TxnResponse,
+    Request, Response, ResponseHeader, TxnRequest, TxnResponse,
 };
 use quorate_kv::{KeyRange, KvError};
 
+use super::state::{LockState, OwnEntry, QueueKeys, QueueScan, queue_bounds, queue_range};
 use crate::service::{
     Error, EventFilter, Idempotency, Result, Service, ServiceError, WatchSpec, WatchStream, WatchUpdate, WatchWakeup,
 };
@@ -40,18 +41,23 @@ impl Service {
     ) -> Result<Option<(ResponseHeader, LockKey)>> {
         let lease = if lease == 0 { self.grant(0, LOCK_TTL_S, Idempotency::NONE).await?.1 } else { lease };
         let mut lock_key = LockKey::new(name, lease);
-        let get = lock_key.get();
-        let first = Request::Range(first_key_range(&lock_key.name));
-        let create = vec![lock_key.put(value.clone()), get.clone(), first.clone()];
-        let (header, [own, first]) = range_results(self.txn(txn(lock_key.exists(), create, vec![get, first])).await?);
+        // Every replica applies this while other writes wait, so it must not scan the queue.
+        let put = lock_key.put(value.clone());
+        let join = txn(lock_key.exists(), vec![put.clone(), lock_key.get()], vec![lock_key.get()]);
+        let mut entered = self.txn(txn(lock_key.is_queue_empty(), vec![put], vec![Request::Txn(join)])).await?;
+        if entered.succeeded {
+            let header = entered.header.unwrap_or_default();
+            return Ok(Some((header, LockKey { revision: header.revision, ..lock_key })));
+        }
+        let Some(Response::Txn(joined)) = entered.responses.pop().and_then(|op| op.response) else {
+            return Err(Error::unexpected_response());
+        };
+        let (_, [own]) = range_results(joined);
         let own = own.ok_or_else(Error::unexpected_response)?;
         lock_key.revision = own.create_revision;
         if own.value != value {
             probe!("election: a campaign finds its entry with another value");
             self.proclaim(&lock_key, value).await?;
-        }
-        if first.is_some_and(|first| first.key == lock_key.key) {
-            return Ok(Some((header, lock_key)));
         }
         let mut waiting = DequeueOnDrop(Some((self.clone(), lock_key.clone())));
         let acquired = self.wait_until_first(&lock_key).await?;
@@ -60,20 +66,22 @@ impl Service {
     }
 
     async fn wait_until_first(&self, lock_key: &LockKey) -> Result<Option<ResponseHeader>> {
-        let before = RangeRequest {
-            sort_order: SortOrder::Descend.into(),
-            max_create_revision: lock_key.revision - 1,
-            ..first_key_range(&lock_key.name)
-        };
         loop {
-            let response = self.txn(txn(lock_key.exists(), vec![Request::Range(before.clone())], vec![])).await?;
-            if !response.succeeded {
+            let queue = self.position(lock_key, QueueKeys::All).await?;
+            if queue.own.is_none() {
                 return Ok(None);
             }
-            let (header, [before]) = range_results(response);
-            let Some(before) = before else { return Ok(Some(header)) };
-            self.wait_for_deletion(header, [&before.key, &lock_key.key]).await?;
+            let header = self.header(queue.revision);
+            let Some(before) = queue.predecessor else { return Ok(Some(header)) };
+            self.wait_for_deletion(header, [&before, &lock_key.key]).await?;
         }
+    }
+
+    /// The current queue, as seen from an entry.
+    pub(super) async fn position(&self, lock_key: &LockKey, keys: QueueKeys) -> Result<LockState> {
+        self.view(Consistency::Linearizable).await?;
+        let own = OwnEntry { key: lock_key.key.clone(), create_revision: lock_key.revision };
+        self.read_queue(QueueScan { name: lock_key.name.clone(), keys, revision: None }, Some(own)).await
     }
 
     /// Waits until one of `keys` may have been deleted after the header's revision.
@@ -98,8 +106,10 @@ impl Service {
 
     /// The current first entry of a queue.
     pub(crate) async fn holder(&self, name: &[u8]) -> Result<(ResponseHeader, Option<KeyValue>)> {
-        let mut first = self.range(first_key_range(name)).await?.value;
-        Ok((first.header.unwrap_or_default(), first.kvs.pop()))
+        self.view(Consistency::Linearizable).await?;
+        let scan = QueueScan { name: Bytes::copy_from_slice(name), keys: QueueKeys::All, revision: None };
+        let queue = self.read_queue(scan, None).await?;
+        Ok((self.header(queue.revision), queue.holder))
     }
 }
 
@@ -121,9 +131,18 @@ impl LockKey {
     }
 
     fn is_first(&self) -> Compare {
-        let RangeRequest { key, range_end, .. } = first_key_range(&self.name);
-        let operand = Some(Operand::CreateRevision(self.revision - 1));
-        Compare { key, range_end, result: CompareResult::Greater.into(), operand, ..self.exists() }
+        self.compare_queue(CompareResult::Greater, self.revision - 1)
+    }
+
+    fn is_queue_empty(&self) -> Compare {
+        self.compare_queue(CompareResult::Equal, 0)
+    }
+
+    /// Compares the create revisions of all entries. It reads only up to the first one for which it is false.
+    fn compare_queue(&self, result: CompareResult, revision: i64) -> Compare {
+        let [key, range_end] = queue_bounds(&self.name);
+        let operand = Some(Operand::CreateRevision(revision));
+        Compare { key, range_end, result: result.into(), operand, ..self.exists() }
     }
 
     pub(super) fn get(&self) -> Request {
@@ -188,7 +207,7 @@ impl ElectionObserver {
     async fn next_holder(&mut self) -> Result<(ResponseHeader, Option<KeyValue>)> {
         let Some(watch) = &mut self.watch else {
             let (header, holder) = self.store.holder(&self.name).await?;
-            let watcher = watcher_after(header, first_key_range(&self.name).key_range());
+            let watcher = watcher_after(header, queue_range(&self.name));
             self.watch.insert(WatchStream::new(self.store.clone())).add(None, watcher).await?;
             return Ok((header, holder));
         };
@@ -200,9 +219,9 @@ impl ElectionObserver {
             };
             let KeyValue { key, mod_revision: revision, .. } = event.kv.unwrap_or_default();
             if self.holder.as_ref().is_none_or(|holder| holder.key == key) {
-                let then = RangeRequest { revision, serializable: true, ..first_key_range(&self.name) };
-                let holder = self.store.range(then).await?.value.kvs.pop();
-                return Ok((self.store.header(revision.unsigned_abs()), holder));
+                let revision = revision.unsigned_abs();
+                let then = QueueScan { name: self.name.clone(), keys: QueueKeys::All, revision: Some(revision) };
+                return Ok((self.store.header(revision), self.store.read_queue(then, None).await?.holder));
             }
         }
     }
@@ -228,13 +247,6 @@ async fn next_events(watch: &mut WatchStream) -> Result<Option<Vec<Event>>> {
 fn watcher_after(header: ResponseHeader, range: KeyRange) -> WatchSpec {
     let next = header.revision.unsigned_abs() + 1;
     WatchSpec { range, next, filter: EventFilter::ALL_EVENTS, takes_fragments: true }
-}
-
-pub(super) fn first_key_range(name: &[u8]) -> RangeRequest {
-    // '0' is the byte after '/'.
-    let key = [name, b"/"].concat().into();
-    let range_end = [name, b"0"].concat().into();
-    RangeRequest { key, range_end, limit: 1, sort_target: SortTarget::Create.into(), ..RangeRequest::default() }
 }
 
 pub(super) fn txn(compare: Compare, success: Vec<Request>, failure: Vec<Request>) -> TxnRequest {

@@ -1,6 +1,6 @@
 //! A call that waits for a lock, and the entries that may be its own.
 
-use crate::api::kv::{KeyValue, KvRequest, Put, Range, Txn, TxnOp};
+use crate::api::kv::{Compare, KeyValue, KvRequest, Put, Range, Txn, TxnOp};
 use crate::api::lock::{Acquire, LockRequest, LockResponse, entry_key, queue_range};
 use crate::api::{KeyRange, Rejection, Request, Response};
 use crate::call::Call;
@@ -77,15 +77,16 @@ impl<'a> Attempt<'a> {
         let Acquire { name, lease, value, .. } = self.request.clone();
         let key = entry_key(&name, lease);
         let put = TxnOp::Put(Put { key: key.clone(), value, lease, ..Put::default() });
-        // It returns the entry, and for etcd's API also the holder.
-        let reads = [KeyRange::key(key.clone()), queue_range(&name)].into_iter().take(if self.request.is_rest() {
-            1
-        } else {
-            2
-        });
-        let ops: Vec<_> = [put].into_iter().chain(reads.map(|range| TxnOp::Range(Range::of(range)))).collect();
-        // An entry that exists already is written too.
-        KvRequest::Txn(Txn { compare: vec![is_created_at(&key, 0)], success: ops.clone(), failure: ops })
+        let get = TxnOp::Range(Range::of(KeyRange::key(key.clone())));
+        let is_new = is_created_at(&key, 0);
+        let create = vec![put.clone(), get.clone()];
+        if self.request.is_rest() {
+            // An entry that exists already is written too.
+            return KvRequest::Txn(Txn { compare: vec![is_new], success: create.clone(), failure: create });
+        }
+        let is_empty = Compare { range: queue_range(&name), ..is_new.clone() };
+        let join = Txn { compare: vec![is_new], success: create, failure: vec![get] };
+        KvRequest::Txn(Txn { compare: vec![is_empty], success: vec![put], failure: vec![TxnOp::Txn(join)] })
     }
 }
 

@@ -180,10 +180,10 @@ fn a_rejection_has_a_cause() {
     }
 }
 
-/// The transaction counts 50 rows: 7 parts, 3 reads of its key, 5 for the put, and 32 for a scan that visits 3.
+/// The transaction counts up to 47 rows: 11 for its parts, 2 reads of its key, and 32 for a scan that visits 2.
 #[test]
 fn the_work_budget_applies_to_the_transaction_of_a_lock() {
-    for (txn_rows_max, violated) in [(49, None), (50, Some(JUSTIFIED))] {
+    for (txn_rows_max, violated) in [(46, None), (47, Some(JUSTIFIED))] {
         let (mut run, _) = contended(AcquireMethod::Lock);
         run.call(Request::Settings(Limits { txn_rows_max, ..Limits::default() }.into()));
         run.call_with(acquire(2, AcquireMethod::Lock), Outcome::Rejected(Rejection::TooMuchWork));
