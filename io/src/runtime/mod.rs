@@ -98,6 +98,15 @@ impl Runtime {
         body()
     }
 
+    /// Spawns a task whose result nobody awaits. Under tokio this saves the allocations of `spawn`, at the cost of code
+    /// for each type of future, so it is meant for the tasks of requests.
+    pub fn spawn_detached(task: impl Future<Output = ()> + Send + 'static) {
+        match executor() {
+            Some(_) => drop(Self::spawn(task)),
+            None => drop(tokio::spawn(task)),
+        }
+    }
+
     /// Yields to the other tasks of the current runtime, including those whose sockets have become ready.
     pub async fn yield_now() {
         match executor() {

@@ -9,10 +9,9 @@ use bytes::Bytes;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
 
+pub(super) use crate::service::SMALL_BYTES;
 use crate::service::memory::{MemoryAccount, MemoryKind, Reserved, Shortage};
 
-/// A message up to this size needs no reservation: that of its stream or its connection covers it.
-pub(super) const SMALL_BYTES: usize = 4 << 10;
 /// A client has stalled if it transfers less than this of a message in [`STALL_PERIODS_MAX`] periods, or in one while
 /// others wait for the memory that it holds.
 pub(super) const PROGRESS_BYTES: usize = 64 << 10;

@@ -8,6 +8,9 @@ use base64::engine::general_purpose::STANDARD;
 use super::Credentials;
 use super::origin::ClientOrigin;
 
+/// A message up to this size needs no reservation: that of its stream or its connection covers it.
+pub(crate) const SMALL_BYTES: usize = 4 << 10;
+
 impl Credentials {
     /// etcd's clients send a token as `token`, or as `authorization` without a scheme.
     pub(crate) fn of(headers: &HeaderMap) -> Option<Self> {

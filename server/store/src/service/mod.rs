@@ -52,7 +52,7 @@ pub use self::health::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, 
 pub use self::host::VolumeSpace;
 pub(crate) use self::host::{CertValidity, HostInfo};
 #[cfg(feature = "api")]
-pub(crate) use self::http::ReservedBody;
+pub(crate) use self::http::{ReservedBody, SMALL_BYTES};
 pub(crate) use self::idempotency::Idempotency;
 pub(crate) use self::kv::{HistoryStatus, RangeOutput};
 pub(crate) use self::lease::{LeaseDetails, LeaseSummary};

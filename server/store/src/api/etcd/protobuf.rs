@@ -23,8 +23,8 @@ use super::grpc_requests::GrpcRequests;
 use super::method::{
     CallHead, GrpcMethod, MessageStream, MethodHandler, STREAMED_BYTES_MAX, UnaryResponse, WireFormat,
 };
-use crate::service::ReservedBody;
 use crate::service::origin::ClientOrigin;
+use crate::service::{ReservedBody, SMALL_BYTES};
 use crate::tuning::CODEC;
 
 const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
@@ -99,9 +99,11 @@ fn format_of(head: &Parts) -> Result<WireFormat, Status> {
 }
 
 fn respond(unbatched: Option<Bytes>, messages: Option<MessageStream<Bytes>>) -> Response {
+    // The mark costs two allocations, and the HTTP server does not count a small message anyway.
+    let is_small = messages.is_none() && unbatched.as_ref().is_some_and(|only| only.len() <= SMALL_BYTES);
     let mut response = Response::new(Body::new(GrpcBody { unbatched, messages, end: Some(Ok(())) }));
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-    ReservedBody::mark(response)
+    if is_small { response } else { ReservedBody::mark(response) }
 }
 
 /// The body of a response: messages, then the status as trailers.

@@ -1,7 +1,7 @@
 //! The task of one HTTP/2 stream: passes the request to its handler, and sends the response at the client's pace.
 
 use std::future::{pending, poll_fn};
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -77,18 +77,19 @@ async fn handle(
     mut respond: SendResponse<SendChunk>,
 ) {
     let call = stream.call;
-    let response = {
-        let mut response = pin!(response);
-        let admitted = async {
-            wait_while_overdrawn(&stream).await;
-            response.as_mut().await
-        };
+    if stream.conn.memory.account.is_overdrawn() {
         tokio::select! {
             biased;
             _ = poll_fn(|cx| respond.poll_reset(cx)) => return,
-            response = admitted => response,
-            () = interrupted(&stream) => call.reject(BodyReadError::Stopping),
+            () = wait_while_overdrawn(&stream) => {}
+            () = interrupted(&stream) => {}
         }
+    }
+    let response = tokio::select! {
+        biased;
+        _ = poll_fn(|cx| respond.poll_reset(cx)) => return,
+        response = response => response,
+        () = interrupted(&stream) => call.reject(BodyReadError::Stopping),
     };
     drop(reservation);
     send(stream, response, respond).await;

@@ -142,10 +142,11 @@ fn spawn_stream(
     };
     match hosts.check(&request, origin) {
         Ok(()) => {
-            Runtime::spawn(exchange::exchange(stream, routes, origin.clone(), trace, request, respond, collectors))
+            let task = exchange::exchange(stream, routes, origin.clone(), trace, request, respond, collectors);
+            Runtime::spawn_detached(task);
         }
-        Err(problem) => Runtime::spawn(exchange::send(stream, call.problem(problem), respond)),
-    };
+        Err(problem) => drop(Runtime::spawn(exchange::send(stream, call.problem(problem), respond))),
+    }
 }
 
 /// Returns when the client stays silent after a ping.
