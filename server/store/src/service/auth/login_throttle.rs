@@ -40,6 +40,9 @@ pub(super) struct LoginThrottle {
 #[derive(Default)]
 struct ThrottleState {
     entries: BTreeMap<ThrottleKey, ThrottleEntry>,
+    /// How many entries the last eviction has left. They do not count towards the next one: otherwise a full queue
+    /// would let each new name erase the failures of all others.
+    retained: usize,
     last_ticket: u64,
 }
 
@@ -131,12 +134,15 @@ impl ThrottleState {
     /// Finds or creates an entry.
     fn entry(&mut self, key: ThrottleKey) -> &mut ThrottleEntry {
         let now = Moment::now();
-        if !self.entries.contains_key(&key) && LOGIN.throttle_entries_max.is_reached_by(self.entries.len()) {
+        self.retained = self.retained.min(self.entries.len());
+        let added = self.entries.len() - self.retained;
+        if !self.entries.contains_key(&key) && LOGIN.throttle_entries_max.is_reached_by(added) {
             // The entries of addresses stay: one address can create many others.
             let is_remembered = |entry: &ThrottleEntry| now < entry.open_at + LOGIN.failure_ttl.get();
             self.entries.retain(|key, entry| {
                 !entry.is_idle() || (matches!(key, ThrottleKey::Address(_)) && is_remembered(entry))
             });
+            self.retained = self.entries.len();
         }
         let new = ThrottleEntry { failures: 0, open_at: now, running: 0, waiting: BTreeMap::new() };
         let entry = self.entries.entry(key).or_insert(new);
@@ -381,6 +387,18 @@ crate::sync::without_shuttle!(
             first.release();
             assert!(!throttle.is_free(ADDRESS, "bob"));
             assert_eq!(lock(&throttle.state).entries.len(), 1);
+        }
+
+        #[tokio::test(start_paused = true)]
+        async fn waiting_names_do_not_let_a_new_name_erase_a_backoff() {
+            let throttle = LoginThrottle::new(1);
+            let enqueue = |number: usize| throttle.enqueue(ThrottleKey::name(ADDRESS, &number.to_string()));
+            let _waiters = Vec::from_iter((0..=LOGIN.throttle_entries_max.get()).map(enqueue));
+            for _ in 0..3 {
+                guess(&throttle, 1, "ann").await;
+                drop(enqueue(usize::MAX));
+            }
+            assert!(!throttle.is_free(ADDRESS, "ann"));
         }
 
         #[tokio::test(start_paused = true)]
