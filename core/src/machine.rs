@@ -211,7 +211,7 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Every replica calls it at the same log entry, about two heartbeats after [`next_deadline`](Self::next_deadline)
     /// if the quorum and the disk keep up. A command can come first, so `apply` must check expiry itself. It is called
     /// again while a deadline is overdue, so it can work in small batches: after a pause as long as the call if that
-    /// changed the state, and otherwise after a heartbeat. It may also be called when nothing is due. The rules for
+    /// wrote to the state, and otherwise after a heartbeat. It may also be called when nothing is due. The rules for
     /// `apply` hold here, too.
     fn on_deadline(&self, context: &Context, state: &mut dyn StateMut) {
         let _ = (context, state);

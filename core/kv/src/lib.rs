@@ -105,6 +105,8 @@ pub use self::mvcc::range::{Reserve, range, range_bytes, range_page, range_withi
 pub use self::mvcc::range_stream::{MeasuredRange, RangeStream};
 pub use self::mvcc::range_tombstone::{PendingDelete, pending_deletes};
 pub use self::mvcc::record::Revision;
+#[doc(hidden)]
+pub use self::mvcc::removal_delay::delayed_revision;
 pub use self::mvcc::retention::{Retention, compacted_for_size};
 pub use self::mvcc::state::{SKIPPED_BY_NEW_CLUSTER, cluster, keeps_history, last_compaction};
 pub use self::mvcc::versions::{StoredValue, Versions, stored, stored_within, value_len, versions, versions_within};

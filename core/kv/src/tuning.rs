@@ -21,6 +21,8 @@ quorate_core::tuning! {
         /// The rows of the compacted revision keep the values that they replaced, until those weigh this much. So a
         /// revision of one key always keeps its value.
         compaction_kept_bytes: u64 = 1 << 20, drawn 1..=1 << 10;
+        /// How long the rows of a swept delete stay if a compaction has passed it during the sweep.
+        compaction_delay: Duration = ms(500), drawn ms(1)..=ms(200);
         /// The number of marks that each retention limit spans, which sets the granularity of automatic compaction.
         retention_marks: u32 = 32, drawn 2..=16;
 

@@ -17,6 +17,6 @@ pub const V4_WORK_BUDGET: u32 = 4;
 pub const V5_ONE_PUT_ENCODING: u32 = 5;
 /// Machine version 6 added what a migration from etcd needs.
 pub const V6_ETCD_MIGRATION: u32 = 6;
-/// Machine version 7 made a batch of writes pay for all background work that it causes, lets a compaction drop the
+/// Machine version 7 made a batch of writes perform the background work that it causes, lets a compaction drop the
 /// values that a large compacted revision replaced, and scales the work budget of transactions with many operations.
 pub const V7_COMPACTION_PACE: u32 = 7;

@@ -51,6 +51,8 @@ pub struct Observed {
     /// Whether a compaction has steps left, and how many rows of the history those must remove.
     pub is_compacting: bool,
     pub compacted_rows: u64,
+    /// Whether some of those rows must stay for the watchers of a large delete.
+    pub is_removal_delayed: bool,
     /// The large deletes that are being swept: the revision, and a range that has the remaining keys.
     pub pending_deletes: Vec<(i64, KeyRange)>,
     /// How many keys of those deletes are not swept yet.

@@ -5,12 +5,14 @@ use quorate_core::{Context, StateMut};
 
 use crate::api::check_key;
 use crate::lease::expiry;
+use crate::mvcc::removal_delay;
 use crate::mvcc::state::{self, HistoryState, RetentionDue};
 use crate::mvcc::write::{self, WriteTxn};
 use crate::mvcc::{history, retention, sweep};
 use crate::rows::RevisionCounter;
 use crate::{
-    Condition, KvCommand, KvOutcome, KvResult, MemberFlags, PutCommand, Retention, V2_QUOTAS, cutover, stats, txn,
+    Condition, KvCommand, KvOutcome, KvResult, MemberFlags, PutCommand, Retention, V2_QUOTAS, V7_COMPACTION_PACE,
+    cutover, stats, txn,
 };
 
 /// `current` and `history` are what the state contains.
@@ -51,6 +53,9 @@ pub(super) fn apply(
             if version < V2_QUOTAS || !state::compact_early(state, revision) {
                 history.compact(current.revision, revision)?;
                 history.write(state);
+                if version >= V7_COMPACTION_PACE && current.is_sweeping {
+                    removal_delay::request(state, history.compacted);
+                }
             }
         }
         KvCommand::LeaseGrant { id, ttl_s } => {

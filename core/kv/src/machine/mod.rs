@@ -15,11 +15,12 @@ use quorate_core::{Context, Layout, StateMachine, StateMut, StateRef};
 
 use crate::command::legacy;
 use crate::lease::expiry;
-use crate::mvcc::compaction::{self, Trigger};
+use crate::mvcc::compaction::{self, CommandSize, Trigger};
 use crate::mvcc::retention::limit_history;
 use crate::mvcc::state::{HISTORY_STATE, HistoryState};
 use crate::mvcc::{layout, sweep};
 use crate::rows::{REVISION, RevisionCounter, revision};
+use crate::txn::budget::budgets_for;
 use crate::{
     IdempotentCommand, KvCommand, KvResponse, V1_HISTORY, V3_AUTH, V4_WORK_BUDGET, V7_COMPACTION_PACE, auth,
     idempotency,
@@ -108,9 +109,13 @@ fn write(context: &Context, bytes: &Bytes, state: &mut dyn StateMut) -> Bytes {
     };
     let is_single_key = matches!(command, KvCommand::Put(_) | KvCommand::Delete { .. });
     let has_backlog = current.is_sweeping || history.is_some_and(|history| history.is_compacting());
+    let budgets = match (&command, history) {
+        (KvCommand::Txn(txn), Some(history)) if has_backlog => budgets_for(txn, history.quota),
+        _ => 1,
+    };
     let outcome = apply::apply(context, command, current, history, state);
     if context.version >= V4_WORK_BUDGET && has_backlog && !is_single_key {
-        compaction::keep_pace(state, context.version, current, bytes.len());
+        compaction::keep_pace(state, context.version, current, CommandSize { bytes: bytes.len() as u64, budgets });
     }
     let response = KvResponse { revision: revision(state), outcome };
     if legacy::is_v0(context.version, bytes) { legacy::encode_response(response) } else { response.encode() }

@@ -17,10 +17,12 @@ use quorate_core::{StateMut, StateRef, Work, probe};
 
 use super::history::{HistoryEntry, Previous, TOMBSTONE, change_row, revision_of, tombstone};
 use super::record::Revision;
+use super::removal_delay::delayed_revision;
 use super::state::HistoryState;
 use super::sweep;
 use crate::rows::{RevisionCounter, row};
 use crate::tuning::APPLY;
+use crate::txn::budget::multiple_of_budget;
 use crate::{V4_WORK_BUDGET, V7_COMPACTION_PACE};
 
 const CURSOR: &[u8] = b"mremoving";
@@ -30,6 +32,14 @@ const CURSOR: &[u8] = b"mremoving";
 pub(crate) enum Trigger {
     Write,
     Tick,
+}
+
+/// What the pace of a write depends on, besides the rows that it adds.
+#[derive(Clone, Copy)]
+pub(crate) struct CommandSize {
+    pub(crate) bytes: u64,
+    /// How many work budgets it may use.
+    pub(crate) budgets: u64,
 }
 
 /// Makes one step, while the history [is compacting](HistoryState::is_compacting).
@@ -55,8 +65,8 @@ pub(crate) fn step(state: &mut dyn StateMut, version: u32, history: &mut History
 ///
 /// A put can cause four rows of work: the sweep of its key, the removal of its own row and of the delete's, and the
 /// visit of the compacted revision. These rows hold the value of the put, which so far is only in its command.
-pub(crate) fn keep_pace(state: &mut dyn StateMut, version: u32, before: RevisionCounter, command_bytes: usize) {
-    let (factor, new_bytes) = if version < V7_COMPACTION_PACE { (2, 0) } else { (4, command_bytes as u64) };
+pub(crate) fn keep_pace(state: &mut dyn StateMut, version: u32, before: RevisionCounter, command: CommandSize) {
+    let (factor, new_bytes) = if version < V7_COMPACTION_PACE { (2, 0) } else { (4, command.bytes) };
     let after = RevisionCounter::read(state).unwrap_or_default();
     let [first, last] = [0, u32::MAX].map(|sub| change_row(Revision { main: before.revision + 1, sub }));
     let mut added = 0;
@@ -69,7 +79,8 @@ pub(crate) fn keep_pace(state: &mut dyn StateMut, version: u32, before: Revision
     let written = after.written.saturating_sub(before.written) + new_bytes;
     let bytes = (factor * written).max(APPLY.compaction_write_bytes.get());
     // The cap keeps a large delete from taking even longer.
-    let work_max = history.quota.work_max();
+    let budgets = if version < V7_COMPACTION_PACE { 1 } else { command.budgets };
+    let work_max = multiple_of_budget(history.quota, budgets);
     let limit = Work { rows: (factor * added).min(work_max.rows / 4), bytes: bytes.min(work_max.bytes) };
     if before.is_sweeping {
         probe!("sweep: a large write sweeps to keep pace");
@@ -109,7 +120,8 @@ fn resume(
     }
     let sums = history.quota.settings.is_some();
     let drops = version >= V7_COMPACTION_PACE;
-    let end = Revision { main: history.compacted + u64::from(sums || drops), sub: 0 };
+    let delayed = delayed_revision(state);
+    let end = Revision { main: delayed.unwrap_or(history.compacted + u64::from(sums || drops)), sub: 0 };
     let OldChanges { changes, used, is_all } = changes(state, cursor.next, end, limit);
     probe!("compaction: a step resumes within a revision", changes.first().is_some_and(|first| first.at.sub > 0));
     for old in &changes {
@@ -122,7 +134,11 @@ fn resume(
         }
         cursor.next = old.at.next();
     }
-    if !is_all {
+    // A tick that writes nothing is not followed by another one at once.
+    if delayed.is_some() && changes.is_empty() {
+        return used;
+    }
+    if !is_all || delayed.is_some() {
         cursor.write(state);
         return used;
     }

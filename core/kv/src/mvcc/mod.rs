@@ -20,6 +20,7 @@ pub(crate) mod range;
 pub(crate) mod range_stream;
 pub(crate) mod range_tombstone;
 pub(crate) mod record;
+pub(crate) mod removal_delay;
 pub(crate) mod retention;
 pub(crate) mod state;
 pub(crate) mod sweep;

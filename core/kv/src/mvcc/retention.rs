@@ -17,6 +17,7 @@ use bytes::{Buf, Bytes};
 use quorate_core::{Context, StateMut, StateRef, probe};
 
 use super::compaction::{self, Trigger};
+use super::removal_delay;
 use super::state::{HistoryState, RetentionDue};
 use crate::V4_WORK_BUDGET;
 use crate::rows::{RevisionCounter, nanos};
@@ -129,6 +130,7 @@ pub(crate) fn limit_history(
         mark(state, context, current, &mut history);
     }
     if history.is_compacting() {
+        removal_delay::advance(state, context.time);
         compaction::step(state, context.version, &mut history, step);
     }
     if history != before {

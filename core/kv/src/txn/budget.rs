@@ -17,8 +17,10 @@ use crate::mvcc::visible::Visible;
 use crate::quota::Quota;
 use crate::rows::RevisionCounter;
 use crate::tuning::APPLY;
-use crate::{KeyRange, KvError, KvResult, Settings};
+use crate::{KeyRange, KvError, KvResult};
 
+/// A transaction gets one budget for this many operations. It is part of machine version 7.
+const OPS_PER_BUDGET: u64 = 128;
 /// The cost of writing the rows of a put.
 const PUT: Work = Work::rows(5);
 /// The budget multiplier of a read-only transaction, which delays no other.
@@ -64,7 +66,7 @@ impl TxnRequest {
         Work::rows(self.parts(1))
     }
 
-    /// The lowest [`Settings::txn_ops_max`] that admits the transaction.
+    /// The lowest [`txn_ops_max`](crate::Settings::txn_ops_max) that admits the transaction.
     fn ops_needed(&self) -> usize {
         let nested = self.success.iter().chain(&self.failure).filter_map(|op| match &op.request {
             Some(Request::Txn(inner)) => Some(inner.ops_needed()),
@@ -82,11 +84,19 @@ impl TxnRequest {
     }
 }
 
-/// The budget of a transaction. One that needs more than the default [`Settings::txn_ops_max`] gets as much as the
-/// transactions into which it could be split. Otherwise raising that limit would not admit it.
+/// The budget of a transaction from machine version 7 on.
 pub(crate) fn work_max_for(txn: &TxnRequest, quota: Quota) -> Work {
-    let ops = (txn.ops_needed() as u64).clamp(1, quota.txn_ops_max().into());
-    let budgets = ops.div_ceil(Settings::default().txn_ops_max.into());
+    multiple_of_budget(quota, budgets_for(txn, quota))
+}
+
+/// A transaction that needs a raised [`txn_ops_max`](crate::Settings::txn_ops_max) gets the budgets of the transactions
+/// into which it could be split. Otherwise raising that limit would not admit it.
+pub(crate) fn budgets_for(txn: &TxnRequest, quota: Quota) -> u64 {
+    let ops = (txn.ops_needed() as u64).min(quota.txn_ops_max().into());
+    ops.div_ceil(OPS_PER_BUDGET).max(1)
+}
+
+pub(crate) fn multiple_of_budget(quota: Quota, budgets: u64) -> Work {
     let Work { rows, bytes } = quota.work_max();
     Work { rows: rows.saturating_mul(budgets), bytes: bytes.saturating_mul(budgets) }
 }

@@ -261,3 +261,32 @@ fn a_timed_step_removes_fewer_rows_the_more_clients_write() {
     });
     assert_eq!(removed, [1_000, 100, 1_000]);
 }
+
+#[test]
+fn the_events_of_a_compacted_delete_outlast_its_sweep() {
+    let mut store = TestStore::new(V7_COMPACTION_PACE);
+    for first in (0..3_000).step_by(100) {
+        store.write(puts(first..first + 100, 1));
+    }
+    store.execute(KvCommand::Compact { revision: store.revision() }).expect("a compaction");
+    store.pass(0);
+    store.write([delete("k", "l")]);
+    let deleted = quorate_kv::Revision { main: store.revision().unsigned_abs(), sub: 0 };
+    store.write([put("other", 1)]);
+    store.execute(KvCommand::Compact { revision: store.revision() }).expect("a compaction");
+    let stored_deletes = |store: &TestStore| {
+        let mut deletes = 0;
+        let read = quorate_kv::each_stored_change(&store.state, deleted, &mut |at, _, _| {
+            deletes += u32::from(at.main == deleted.main);
+            true
+        });
+        read.map(|()| deletes).ok()
+    };
+    for _ in 0..20 {
+        store.write(puts(0..100, 1));
+        store.tick();
+    }
+    assert_eq!(stored_deletes(&store), Some(3_000));
+    store.pass(1);
+    assert_eq!(stored_deletes(&store), None);
+}

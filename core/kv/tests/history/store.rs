@@ -146,7 +146,15 @@ impl TestStore {
     /// Advances the time, and handles all deadlines that are due.
     pub fn pass(&mut self, seconds: u64) {
         self.now += Duration::from_secs(seconds);
-        assert!((0..10_000).any(|_| !self.tick()), "the deadline never moves");
+        for _ in 0..10_000 {
+            if quorate_kv::delayed_revision(&self.state).is_some() {
+                self.now += Duration::from_millis(100);
+            }
+            if !self.tick() {
+                return;
+            }
+        }
+        panic!("the deadline never moves");
     }
 
     /// Enables authentication. Returns the user `ann`, who has these permissions.

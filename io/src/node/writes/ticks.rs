@@ -1,8 +1,8 @@
 //! Ticks: commands that carry only the [time](crate::node::leadership), proposed when a state machine deadline is due.
 //!
 //! The leader checks for a due deadline at each heartbeat. While ticks leave a backlog, they follow each other without
-//! waiting for one. Only one tick is in flight, and the next waits for as long as the last took to apply. So a write
-//! queues behind at most one tick, and ticks take at most half of the state machine's time.
+//! waiting for a heartbeat. Only one tick is in flight, and the next waits for as long as the last took to apply. So a
+//! write queues behind at most one tick, and ticks take at most half of the state machine's time.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -140,7 +140,8 @@ fn check_pace(
     events: &[&Event],
     coverage: &mut Coverage,
 ) -> Result<(), String> {
-    if !is_batch(events) || !before.pending_deletes.is_empty() || before.compacted != after.compacted {
+    let is_paused = !before.pending_deletes.is_empty() || after.is_removal_delayed;
+    if !is_batch(events) || is_paused || before.compacted != after.compacted {
         return Ok(());
     }
     let due = before.compacted_rows.min(events.len() as u64).min(state.settings.limits().txn_rows_max / 4);
@@ -161,7 +162,8 @@ fn check_backlog(
     events: &[&Event],
     coverage: &mut Coverage,
 ) -> Result<(), String> {
-    if !is_batch(events) || before.compacted != after.compacted {
+    let is_paused = before.pending_deletes.is_empty() && after.is_removal_delayed;
+    if !is_batch(events) || is_paused || before.compacted != after.compacted {
         return Ok(());
     }
     let (what, backlog, left) = if before.pending_deletes.is_empty() {

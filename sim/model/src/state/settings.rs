@@ -10,7 +10,7 @@ use crate::api::{Rejection, Request};
 /// The machine versions that added the limits, and the work budget.
 const LIMITS_VERSION: u32 = 2;
 pub(crate) const BUDGET_VERSION: u32 = 4;
-/// The machine version from which batches pay for all of their background work, and a compaction drops previous values.
+/// The machine version from which batches do the background work that they cause, and compaction drops previous values.
 pub(crate) const PACE_VERSION: u32 = 7;
 /// The machine version from which a long transaction has a multiple of the budget.
 const SCALED_BUDGET_VERSION: u32 = 7;

@@ -21,6 +21,7 @@ pub(super) fn observe(state: &BTreeMap<Bytes, Bytes>, is_tick: bool) -> Observed
         used_bytes: usage.used_bytes,
         is_compacting: usage.is_compacting,
         compacted_rows: state.range(history_row(0)..history_row(compacted)).count() as u64,
+        is_removal_delayed: quorate_kv::delayed_revision(state).is_some(),
         unswept_keys: if pending_deletes.is_empty() { 0 } else { unswept_keys(state) },
         orphaned_lease_row: pending_deletes.is_empty().then(|| orphaned_lease_row(state)).flatten(),
         pending_deletes,

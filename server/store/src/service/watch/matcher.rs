@@ -41,7 +41,7 @@ pub(super) struct Matcher {
     touched: Vec<WatcherKey>,
     /// How many changes have been matched.
     changes: u64,
-    /// The revisions of the pending deletes that have matched a group.
+    /// The revisions of the pending deletes whose events a watcher needs.
     awaited: BTreeSet<u64>,
 }
 
@@ -198,11 +198,16 @@ impl Matcher {
         let [first, last] = [0, u32::MAX].map(|sub| Revision { main: delete.revision, sub });
         let rest = ChangeRun { first: first.max(self.position), last, is_cached: false };
         if self.record(meter, &delete.range, EventType::Delete, rest).is_some() {
-            self.awaited.insert(delete.revision);
+            self.await_sweep(delete.revision);
         }
     }
 
-    /// Whether the sweep of a delete that has matched a group has ended since the last call.
+    /// Notes that a watcher needs the events of a pending delete. It may have been added after the delete.
+    pub(super) fn await_sweep(&mut self, revision: u64) {
+        self.awaited.insert(revision);
+    }
+
+    /// Whether the sweep of a delete that a watcher needs has ended since the last call.
     pub(super) fn take_swept(&mut self, state: &dyn StateRef) -> bool {
         let Some(&oldest) = self.awaited.first() else { return false };
         let pending = quorate_kv::pending_deletes(state, oldest).first().map(|delete| delete.revision);

@@ -84,7 +84,7 @@ pub(super) struct Subscription {
 
 impl Subscription {
     /// Whether the events of a revision must have their previous values. As in etcd, a watcher that starts at the
-    /// compacted revision does without those of that revision.
+    /// compacted revision receives no previous values for that revision.
     pub(super) fn needs_previous(&self, revision: u64) -> bool {
         self.watcher.filter.prev_kv && !(self.starts_compacted && revision == self.watcher.next)
     }

@@ -58,7 +58,7 @@ struct HubState {
 }
 
 /// The view in which the last watched sweep had just ended. Its watchers could not read earlier, and a compaction that
-/// has waited for the sweep now removes their events.
+/// has waited for the sweep removes their events after a short delay.
 struct SweptView {
     view: View,
     expires: Moment,
@@ -319,7 +319,7 @@ impl Dispatcher {
         Ok(is_done && self.views.is_empty())
     }
 
-    /// A newer view replaces the older one: a watcher that still needs that is behind by a whole sweep.
+    /// A newer view replaces the older one: a watcher that still needs the older view is behind by a whole sweep.
     fn update_swept_view(&mut self, hub: &WatchHub, view: &View) -> Result<(), ReadError> {
         if view.query(|state| self.matcher.take_swept(state))? {
             let swept = SweptView { view: view.clone(), expires: Moment::now() + WATCH.swept_view_lifetime.get() };
@@ -369,7 +369,10 @@ impl Dispatcher {
                     }
                 }
                 HubCommand::Sync(revision, sender) => self.syncs.push((revision, sender)),
-                HubCommand::Unpark(watcher, revision) => self.parked.entry(revision).or_default().push(watcher),
+                HubCommand::Unpark(watcher, revision) => {
+                    self.matcher.await_sweep(revision);
+                    self.parked.entry(revision).or_default().push(watcher);
+                }
             }
         }
         false
