@@ -124,6 +124,7 @@ mod tests {
             ("compaction_tick_rows", 1_000),
             ("compaction_tick_bytes", 16 << 20),
             ("compaction_kept_bytes", 1 << 20),
+            ("compaction_delay", 500),
             ("retention_marks", 32),
             ("sweep_keys_max", 1_000),
             ("sweep_write_rows", 4),

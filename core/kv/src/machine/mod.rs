@@ -20,7 +20,7 @@ use crate::mvcc::retention::limit_history;
 use crate::mvcc::state::{HISTORY_STATE, HistoryState};
 use crate::mvcc::{layout, sweep};
 use crate::rows::{REVISION, RevisionCounter, revision};
-use crate::txn::budget::budgets_for;
+use crate::txn::budget::work_max_for;
 use crate::{
     IdempotentCommand, KvCommand, KvResponse, V1_HISTORY, V3_AUTH, V4_WORK_BUDGET, V7_COMPACTION_PACE, auth,
     idempotency,
@@ -109,13 +109,15 @@ fn write(context: &Context, bytes: &Bytes, state: &mut dyn StateMut) -> Bytes {
     };
     let is_single_key = matches!(command, KvCommand::Put(_) | KvCommand::Delete { .. });
     let has_backlog = current.is_sweeping || history.is_some_and(|history| history.is_compacting());
-    let budgets = match (&command, history) {
-        (KvCommand::Txn(txn), Some(history)) if has_backlog => budgets_for(txn, history.quota),
-        _ => 1,
-    };
+    let keeps_pace = context.version >= V4_WORK_BUDGET && has_backlog && !is_single_key;
+    let size = keeps_pace.then(|| {
+        let quota = history.map(|history| history.quota).unwrap_or_default();
+        let work_max = if let KvCommand::Txn(txn) = &command { work_max_for(txn, quota) } else { quota.work_max() };
+        CommandSize { bytes: bytes.len() as u64, work_max }
+    });
     let outcome = apply::apply(context, command, current, history, state);
-    if context.version >= V4_WORK_BUDGET && has_backlog && !is_single_key {
-        compaction::keep_pace(state, context.version, current, CommandSize { bytes: bytes.len() as u64, budgets });
+    if let Some(size) = size {
+        compaction::keep_pace(state, context.version, current, size);
     }
     let response = KvResponse { revision: revision(state), outcome };
     if legacy::is_v0(context.version, bytes) { legacy::encode_response(response) } else { response.encode() }

@@ -22,7 +22,6 @@ use super::state::HistoryState;
 use super::sweep;
 use crate::rows::{RevisionCounter, row};
 use crate::tuning::APPLY;
-use crate::txn::budget::multiple_of_budget;
 use crate::{V4_WORK_BUDGET, V7_COMPACTION_PACE};
 
 const CURSOR: &[u8] = b"mremoving";
@@ -38,8 +37,8 @@ pub(crate) enum Trigger {
 #[derive(Clone, Copy)]
 pub(crate) struct CommandSize {
     pub(crate) bytes: u64,
-    /// How many work budgets it may use.
-    pub(crate) budgets: u64,
+    /// Its work budget, which may be a multiple of the cluster's.
+    pub(crate) work_max: Work,
 }
 
 /// Makes one step, while the history [is compacting](HistoryState::is_compacting).
@@ -79,8 +78,7 @@ pub(crate) fn keep_pace(state: &mut dyn StateMut, version: u32, before: Revision
     let written = after.written.saturating_sub(before.written) + new_bytes;
     let bytes = (factor * written).max(APPLY.compaction_write_bytes.get());
     // The cap keeps a large delete from taking even longer.
-    let budgets = if version < V7_COMPACTION_PACE { 1 } else { command.budgets };
-    let work_max = multiple_of_budget(history.quota, budgets);
+    let work_max = if version < V7_COMPACTION_PACE { history.quota.work_max() } else { command.work_max };
     let limit = Work { rows: (factor * added).min(work_max.rows / 4), bytes: bytes.min(work_max.bytes) };
     if before.is_sweeping {
         probe!("sweep: a large write sweeps to keep pace");

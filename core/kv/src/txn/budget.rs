@@ -84,19 +84,11 @@ impl TxnRequest {
     }
 }
 
-/// The budget of a transaction from machine version 7 on.
-pub(crate) fn work_max_for(txn: &TxnRequest, quota: Quota) -> Work {
-    multiple_of_budget(quota, budgets_for(txn, quota))
-}
-
 /// A transaction that needs a raised [`txn_ops_max`](crate::Settings::txn_ops_max) gets the budgets of the transactions
 /// into which it could be split. Otherwise raising that limit would not admit it.
-pub(crate) fn budgets_for(txn: &TxnRequest, quota: Quota) -> u64 {
+pub(crate) fn work_max_for(txn: &TxnRequest, quota: Quota) -> Work {
     let ops = (txn.ops_needed() as u64).min(quota.txn_ops_max().into());
-    ops.div_ceil(OPS_PER_BUDGET).max(1)
-}
-
-pub(crate) fn multiple_of_budget(quota: Quota, budgets: u64) -> Work {
+    let budgets = ops.div_ceil(OPS_PER_BUDGET).max(1);
     let Work { rows, bytes } = quota.work_max();
     Work { rows: rows.saturating_mul(budgets), bytes: bytes.saturating_mul(budgets) }
 }

@@ -171,8 +171,10 @@ fn reloading_a_prefix_cannot_outrun_compaction_without_a_tick() {
         // Most keys of a load are left to the sweep.
         store.limit_work(Work { rows: 3_200, ..Settings::WORK_MAX });
         let mut used_max = 0;
-        for load in 0..7 {
+        for load in 0..12 {
             for first in (load * KEYS..(load + 1) * KEYS).step_by(128) {
+                // The rows of a delete stay for half a load after its sweep.
+                store.now += Duration::from_millis(100);
                 store.write(puts(first..first + 128, VALUE_BYTES));
             }
             store.write([delete("k", "l")]);
@@ -181,7 +183,7 @@ fn reloading_a_prefix_cannot_outrun_compaction_without_a_tick() {
             used_max = used_max.max(usage(&store.state).used_bytes.expect("it is counted"));
         }
         let loads = used_max / (KEYS * VALUE_BYTES) as u64;
-        assert_eq!(loads == 1, version == V7_COMPACTION_PACE, "version {version}: {loads} loads");
+        assert_eq!(loads <= 2, version == V7_COMPACTION_PACE, "version {version}: {loads} loads");
     }
 }
 
