@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn heavy_writes_wait_for_several_commits_but_no_longer_than_in_production() {
-        for (sync_us_max, drawn_ms, adapted_ms) in [(2_000, 500, 500), (50_000, 20, 803), (1_000_000, 20, 5_000)] {
+        for (sync_us_max, drawn_ms, adapted_ms) in [(2_000, 500, 500), (50_000, 20, 803), (10_000_000, 20, 60_000)] {
             let mut plan = RunPlan::new(0, 3, 1_000);
             plan.setup.sync_us_max = sync_us_max;
             plan.knobs.insert(HEAVY_TIMEOUT.to_owned(), drawn_ms);
