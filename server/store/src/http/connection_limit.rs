@@ -20,7 +20,7 @@ use super::memory::ConnMemory;
 use super::per_ip::IpTable;
 use crate::service::memory::{MemoryKind, MemoryPool, Reservation, Shortage};
 
-/// The memory of a connection's buffers.
+/// The memory of a connection's buffers, and of one request.
 const CONNECTION_BYTES: usize = 40 << 10;
 /// The most spare permits, for evicted connections that have not closed yet.
 const SPARE_MAX: usize = 64;

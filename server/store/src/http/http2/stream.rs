@@ -49,9 +49,17 @@ impl ConnStreams {
         let host = request.uri().authority().map_or(0, |host| host.as_str().len());
         let bytes = STREAM_BYTES + host + path + headers.sum::<usize>();
         let kind = if call.is_long_lived { MemoryKind::Connections } else { MemoryKind::Streams };
-        let Some(reservation) = self.memory.account.try_reserve(kind, bytes) else {
-            self.memory.account.pool().record(kind, Shortage::Full);
-            return None;
+        let account = &self.memory.account;
+        let reservation = match account.try_reserve(kind, bytes) {
+            Some(reservation) => reservation,
+            // As with HTTP/1.1, the reservation of a connection covers one request, so no client is locked out.
+            None if !call.is_long_lived && self.is_finished() && bytes <= STREAM_BYTES + SMALL_BYTES => {
+                account.empty(kind)
+            }
+            None => {
+                account.pool().record(kind, Shortage::Full);
+                return None;
+            }
         };
         self.counter(call).fetch_add(1, SeqCst);
         Some(Arc::new(H2Stream {

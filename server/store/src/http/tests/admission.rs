@@ -170,6 +170,22 @@ async fn idle_streams_leave_room_for_requests_on_their_connection_and_for_new_co
     assert_eq!(server.evictions(MemoryKind::Connections), 0);
 }
 
+#[tokio::test]
+async fn every_connection_can_have_one_request_while_streams_have_no_memory() {
+    let server = serving_with(100, Router::new().route("/etcdserverpb.KV/Put", post(async |_: Bytes| EMPTY))).await;
+    let clients = [connect(&server).await, connect(&server).await];
+    let pool = &server.http.limit.pool;
+    let mut occupied = pool.account().empty(MemoryKind::Streams);
+    occupied.force(pool.size().bytes());
+    let (first, mut out) = call(&clients[0], PUT, EMPTY, false).await;
+    let (_second, _out) = call(&clients[0], PUT, EMPTY, true).await;
+    let rejected = || pool.stats(MemoryKind::Streams).shortages[Shortage::Full as usize];
+    wait_until(10, "the second request is rejected", || rejected() == 1).await;
+    assert_eq!(read(call(&clients[1], PUT, EMPTY, true).await.0).await, Ok((EMPTY.len(), None)));
+    out.send_data(Bytes::new(), true).expect("it is connected");
+    assert_eq!(read(first).await, Ok((EMPTY.len(), None)));
+}
+
 /// The client's window ends just before the response does.
 #[tokio::test(start_paused = true)]
 async fn unread_end_of_a_response_holds_no_memory() {
