@@ -115,10 +115,10 @@ repeated("Txn, writing: above the budget", 8, [writing_txn(*[get_op(*EVERYTHING,
 repeated("Txn, writing: 10,648 nested puts", 4, [Rpc("KV/Txn", nested_txn([scaled(22), 22, 22], lambda n: put_op(f"n/{n}")))])
 repeated("Txn, writing: 31,744 tiny operations", 4, [TINY_OPERATIONS])
 repeated(
-    "Txn, writing: 74,088 tiny operations",
+    "Txn, writing: 216,000 tiny operations",
     8,
-    [Rpc("KV/Txn", nested_txn([scaled(42), 42, 42], lambda n: delete_op(f"t{n}")))],
-    expects="refused: decoding memory",
+    [Rpc("KV/Txn", nested_txn([scaled(60), 60, 60], lambda _: delete_op("t")))],
+    expects=WORK_BUDGET,
 )
 repeated(
     "POST /txn: reads 96,000 rows; writes 2 MiB",
@@ -188,13 +188,13 @@ async def _(noise):
 
 @case("Watch: a stream with the most watchers is closed", expects="refused: watcher memory")
 async def _(noise):
-    await keep_open(watch_streams(noise, 1, lambda _: [watch("quiet")] * scaled(25_000)), noise)
+    await keep_open(watch_streams(noise, 1, lambda _: [watch("quiet")] * scaled(360_000)), noise)
 
 
 @case("Watch: keys of 4 KiB until memory is used up", expects="refused: watcher memory")
 async def _(noise):
     def requests(stream):
-        return [watch(*prefix(f"{stream}/{n}/".rjust(4096, "q"))) for n in range(scaled(800))]
+        return [watch(*prefix(f"{stream}/{n}/".rjust(4096, "q"))) for n in range(scaled(6_000))]
 
     await keep_open(watch_streams(noise, 8, requests), noise)
 
