@@ -117,6 +117,7 @@ pub use self::stats::prefix_usage::{PrefixUsage, UsageByPrefix, prefix_usage};
 pub use self::stats::{Usage, check_readable, hash, uncounted_bytes, usage};
 pub use self::txn::budget::txn_work;
 pub use self::txn::estimate::txn_bytes;
+pub use self::txn::replay::{DroppedResponse, replay_txn};
 pub use self::txn::{WRITE_RESPONSE_BYTES_MAX, read_short_txn, read_short_txn_within, read_txn, read_txn_within};
 pub use self::version::{
     V0_DOCUMENTS, V1_HISTORY, V2_QUOTAS, V3_AUTH, V4_WORK_BUDGET, V5_ONE_PUT_ENCODING, V6_ETCD_MIGRATION,

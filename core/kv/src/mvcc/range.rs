@@ -22,6 +22,9 @@ pub(crate) const KV_BYTES: usize = 160;
 /// Called before a read takes more memory, with the total bytes that it would hold. Returning `false` aborts the read.
 pub type Reserve<'a> = &'a mut dyn FnMut(usize) -> bool;
 
+/// Called for keys in order, until it returns `false`.
+pub(crate) type EachRecord<'a> = &'a mut dyn FnMut(Bytes, Record) -> bool;
+
 /// Executes a range request. Within a transaction, it sees the changes so far and reports their revision.
 ///
 /// # Errors
@@ -90,6 +93,21 @@ pub(crate) fn find(
     }
     let is_full = found.stop == Some(StopReason::Full);
     Ok((found.response(current)?, is_full))
+}
+
+/// Applies the options of a request to the keys that `records` yields, and reports `revision`. It visits all of them.
+pub(crate) fn range_of(
+    request: &RangeRequest,
+    revision: u64,
+    records: impl FnOnce(EachRecord<'_>),
+    reserve: Reserve<'_>,
+) -> KvResult<RangeResponse> {
+    let mut found = RangeResult::new(request, usize::MAX, reserve);
+    records(&mut |key, record| {
+        found.add(key, record);
+        found.stop != Some(StopReason::NoMemory)
+    });
+    found.response(revision)
 }
 
 /// Estimates the memory that a range request takes, up to `bytes_max`. It reads no value. A request that sorts or
@@ -177,7 +195,7 @@ pub(crate) fn each_at(
     range: &KeyRange,
     at: Option<u64>,
     limit: usize,
-    each: &mut dyn FnMut(Bytes, Record) -> bool,
+    each: EachRecord<'_>,
 ) {
     let Some(at) = at else { return Visible::now(state).each_key(range, each) };
     let mut keys = KeyCursor::of(range, at, READS.first_batch_keys.limit(limit.saturating_add(1)));

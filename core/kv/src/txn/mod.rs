@@ -5,6 +5,7 @@
 pub(crate) mod budget;
 pub(crate) mod estimate;
 pub(crate) mod plan;
+pub(crate) mod replay;
 
 use prost::Message as _;
 use quorate_core::{MeteredState, StateMut, StateRef, Work, probe};
@@ -29,11 +30,12 @@ use crate::{
     lease,
 };
 
-/// The most bytes of keys and values in the response to a write.
+/// The most bytes of keys and values in the response that a replica builds for a write.
 ///
 /// The estimate of what a writing transaction reads omits single keys, old and previous values, and its own puts. A
-/// response that exceeds this limit is dropped. The changes are still applied, so it is not part of the machine
-/// version.
+/// response that exceeds this limit is dropped, and [`replay_txn`](crate::replay_txn) rebuilds it. The changes are
+/// still applied, so the limit is not part of the machine version. It must never be lowered: nodes rely on a dropped
+/// response being larger, whichever release has dropped it.
 pub const WRITE_RESPONSE_BYTES_MAX: usize = 2 * APPLY.txn_read_bytes_max.default;
 
 /// The bytes that remain for the keys of a response; `None` once it is exceeded.

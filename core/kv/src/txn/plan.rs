@@ -4,6 +4,7 @@ use quorate_core::{MeteredState, StateRef, Work};
 
 use crate::KeyRange;
 use crate::api::{Compare, CompareResult, CompareTarget, Operand, Request, RequestOp, TxnRequest};
+use crate::mvcc::range::EachRecord;
 use crate::mvcc::record::Record;
 use crate::mvcc::visible::Visible;
 use crate::rows::RevisionCounter;
@@ -28,16 +29,20 @@ pub(crate) fn plan<'a, S: StateRef + ?Sized>(
     current: RevisionCounter,
     txn: &'a TxnRequest,
 ) -> TxnPlan<'a> {
-    let succeeded = txn.compare.iter().all(|compare| holds(state, meter, current, compare));
+    plan_with(txn, &|compare| holds(state, meter, current, compare))
+}
+
+/// Selects the branches with `holds`, which evaluates a comparison.
+pub(super) fn plan_with<'a>(txn: &'a TxnRequest, holds: &impl Fn(&Compare) -> bool) -> TxnPlan<'a> {
+    let succeeded = txn.compare.iter().all(holds);
     let ops = if succeeded { &txn.success } else { &txn.failure };
     let step = |op: &'a RequestOp| match op.request.as_ref()? {
-        Request::Txn(inner) => Some(TxnStep::Nested(plan(state, meter, current, inner))),
+        Request::Txn(inner) => Some(TxnStep::Nested(plan_with(inner, holds))),
         request => Some(TxnStep::Op(request)),
     };
     TxnPlan { succeeded, steps: ops.iter().filter_map(step).collect() }
 }
 
-/// Whether a comparison holds for all keys of its range, or for a missing key if the range is empty.
 fn holds<S: StateRef + ?Sized>(
     state: &S,
     meter: &MeteredState<'_, S>,
@@ -47,10 +52,15 @@ fn holds<S: StateRef + ?Sized>(
     if !compare.range_end.is_empty() {
         meter.charge(SCAN);
     }
+    let range = KeyRange::new(&compare.key, &compare.range_end);
+    holds_for_all(compare, |each| Visible::with(state, current).metered(meter).each_key(&range, each))
+}
+
+/// Whether a comparison holds for all keys that `records` yields, or for a missing key if there is none.
+pub(super) fn holds_for_all(compare: &Compare, records: impl FnOnce(EachRecord<'_>)) -> bool {
     let mut any = false;
     let mut all = true;
-    let range = KeyRange::new(&compare.key, &compare.range_end);
-    Visible::with(state, current).metered(meter).each_key(&range, &mut |_, record| {
+    records(&mut |_, record| {
         any = true;
         all = holds_for(compare, Some(&record));
         all

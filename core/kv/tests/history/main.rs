@@ -12,6 +12,7 @@ mod memory;
 mod model;
 mod pages;
 mod quota;
+mod replay;
 mod retention;
 mod store;
 mod unified;
