@@ -36,29 +36,6 @@ fn assert_serves(cluster: &Cluster) {
 }
 
 #[test]
-fn txn_with_oversized_response_is_reported_as_applied() {
-    let (cluster, port) = single_node("bad-large-response");
-    let mut client = http::Client::new(port, TIMEOUT);
-    cluster.put(0, "a", &format!("\"{}\"", "x".repeat(1_000_000)));
-    let gets = r#"{"get": {"key": "a"}}, "#.repeat(40);
-    let txn = format!(r#"{{"then": [{gets} {{"put": {{"key": "b", "value": 1}}}}]}}"#);
-    let response = client.send("POST", "/txn", Some(txn.as_bytes())).expect("a response");
-    assert_eq!((response.status, response.problem().as_deref()), (409, Some("answer-not-kept")));
-    let problem = response.json();
-    assert!(problem["outcome"] == "applied" && problem["succeeded"] == true, "{problem}");
-    assert_eq!(http::get(port, "/kv/b").expect("a response").text(), "1");
-
-    // The gateway reports the gRPC code and message. The keys are `a` and `c`.
-    let ranges = r#"{"request_range": {"key": "YQ=="}}, "#.repeat(40);
-    let txn = format!(r#"{{"success": [{ranges} {{"request_put": {{"key": "Yw==", "value": "Mg=="}}}}]}}"#);
-    let status = client.send("POST", "/v3/kv/txn", Some(txn.as_bytes())).expect("a response").json();
-    let revision = problem["revision"].as_u64().expect("a revision") + 1;
-    assert_eq!(status["code"], 9, "FAILED_PRECONDITION is not retried: {status}");
-    assert!(status.to_string().contains(&format!("the write was applied at revision {revision},")), "{status}");
-    assert_eq!(http::get(port, "/kv/c").expect("a response").text(), "2");
-}
-
-#[test]
 fn gateway_rejects_an_oversized_content_length() {
     let (_cluster, port) = single_node("bad-gateway-length");
     for (path, bytes) in [("auth/status", 60 << 20), ("kv/put", 1 << 30), ("election/observe", 60 << 20)] {

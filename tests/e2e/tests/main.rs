@@ -26,6 +26,7 @@ mod fuzz_corpus;
 mod hostile_clients;
 mod hostile_grpc;
 mod kubernetes;
+mod large_responses;
 mod listeners;
 mod members;
 mod metrics;

@@ -108,6 +108,7 @@ impl From<service::Error> for Error {
             | Cause::AuthAdmin(_)
             | Cause::Service(_)
             | Cause::ResponseTooLarge { .. }
+            | Cause::WriteResponseTooLarge { .. }
             | Cause::RequestTooComplex { .. }
             | Cause::Unsupported(_) => Self::Rejected(error.to_string()),
         }

@@ -37,6 +37,13 @@ pub(crate) enum Error {
         bytes_max >> 20
     )]
     ResponseTooLarge { bytes_max: usize },
+    /// The response to a write would exceed the largest memory reservation. Nothing changed.
+    #[error(
+        "request not applied: its response would exceed {} MiB, the most that this node's memory limit allows; return \
+         fewer keys or previous values, or raise the node's --memory-limit-mib",
+        bytes_max >> 20
+    )]
+    WriteResponseTooLarge { bytes_max: usize },
     /// The decoded request exceeds the largest memory reservation. Nothing changed.
     #[error(
         "request not applied: decoding it takes {} MiB, and this node's memory limit allows {} MiB; send fewer \
@@ -66,7 +73,7 @@ pub(crate) enum Error {
 pub(crate) enum IdempotencyError {
     #[error("this Idempotency-Key was used for another method, URL, condition or body; give each request a new key")]
     KeyReused,
-    /// Also occurs without an idempotency key, if a transaction's response exceeds its limit.
+    /// Also occurs without an idempotency key, if a transaction's response cannot be read from the history.
     #[error(
         "the write was applied at revision {revision}{}, but its response is too large; do not retry it, read the keys \
          at that revision",

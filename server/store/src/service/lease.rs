@@ -65,16 +65,22 @@ impl Service {
     /// Older versions of the state machine let any user renew any lease. They reject anonymous callers.
     async fn check_renewal(&self, ids: Vec<i64>) -> Result<()> {
         let view = self.view(Consistency::Linearizable).await?;
-        let permissions = self.permissions(&view)?;
+        let store = self.clone();
         let ids = BTreeSet::from_iter(ids);
-        Ok(self.query(&view, move |state| ids.iter().try_for_each(|id| permissions.write_lease(state, *id))).await??)
+        let check = move |view: &View, state: &dyn StateRef| {
+            let permissions = store.permissions(view)?;
+            Ok(ids.iter().try_for_each(|id| permissions.write_lease(state, *id))?)
+        };
+        self.query(view, check).await
     }
 
     pub(crate) async fn time_to_live(&self, id: i64, with_keys: bool) -> Result<Reserved<LeaseDetails>> {
         let view = self.view(Consistency::Linearizable).await?;
+        let started = view.now();
         let store = self.clone();
         let read = move |view: &View, state: &dyn StateRef, reserve: Reserve<'_>| {
-            let now = view.now();
+            // A later view has only the time of its last entry.
+            let now = view.now().max(started);
             let permissions = store.permissions(view)?;
             let header = store.header_of(view)?;
             let mut keys = Vec::new();
@@ -116,9 +122,12 @@ impl Service {
     /// Lists the leases after an id (compared unsigned) whose keys the caller may read, and whether more follow.
     pub(crate) async fn leases_after(&self, after: i64, limit: usize) -> Result<(Vec<LeaseSummary>, bool)> {
         let view = self.view(Consistency::Linearizable).await?;
-        let now = view.now();
-        let permissions = self.permissions(&view)?;
-        let read = move |state: &dyn StateRef| {
+        let started = view.now();
+        let store = self.clone();
+        let read = move |view: &View, state: &dyn StateRef| {
+            // A later view has only the time of its last entry.
+            let now = view.now().max(started);
+            let permissions = store.permissions(view)?;
             let mut leases = Vec::new();
             quorate_kv::each_lease(state, after, &mut |id| {
                 if let Some(lease) = permissions.read_lease(state, id).ok().and_then(|()| quorate_kv::lease(state, id))
@@ -129,8 +138,8 @@ impl Service {
             });
             let more = leases.len() > limit;
             leases.truncate(limit);
-            (leases, more)
+            Ok((leases, more))
         };
-        self.query(&view, read).await
+        self.query(view, read).await
     }
 }

@@ -54,7 +54,7 @@ impl Service {
         let usage = view.query(|state| quorate_kv::usage(state))?;
         if usage.settings.is_some()
             && usage.used_bytes.is_none()
-            && let Some(bytes) = self.full_scan(&view, |state| quorate_kv::uncounted_bytes(state)).await?
+            && let Some(bytes) = self.full_scan(view, |_, state| quorate_kv::uncounted_bytes(state)).await?
         {
             self.execute(&KvCommand::AddUsage { bytes }, Idempotency::NONE).await?;
         }

@@ -6,6 +6,7 @@
 //!
 //! `Service::write` in `auth/mod.rs` adds the caller, and `write_timed` in `diagnostics/timed.rs` calls the node.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use openraft_rt::AsyncRuntime;
@@ -13,11 +14,11 @@ use prost::Message as _;
 use quorate::inside::Runtime;
 use quorate::{Consistency, Reason};
 use quorate_core::probe;
-use quorate_kv::{IdempotentCommand, KvCommand, KvOutcome, KvResponse};
+use quorate_kv::{IdempotentCommand, KvCommand, KvOutcome, KvResponse, WRITE_RESPONSE_BYTES_MAX};
 
 use super::memory::{MemoryKind, Reservation, Reserved, with_encoding};
 use super::uncancellable::uncancellable;
-use super::{Error, Idempotency, IdempotencyError, Result, Service};
+use super::{Error, Idempotency, Result, Service};
 use crate::tuning::REJECTION;
 
 /// The encodings of one command differ in length by less than this.
@@ -60,12 +61,7 @@ impl Service {
         let (response, lease) = idempotency.unwrap_reply(written.response, lease)?;
         let KvResponse { revision, outcome } = KvResponse::decode_for(command, &response)?;
         self.record_command(command, revision, outcome.as_ref().ok());
-        match outcome? {
-            KvOutcome::ResponseTooLarge { succeeded } => {
-                Err(IdempotencyError::ResponseDropped { revision, succeeded: Some(succeeded) }.into())
-            }
-            outcome => Ok(Executed { revision, outcome, lease }),
-        }
+        Ok(Executed { revision, outcome: outcome?, lease })
     }
 
     /// Executes a command whose response has about `response_bytes`, once the memory for that is reserved.
@@ -82,7 +78,7 @@ impl Service {
     /// Executes a command that takes much work. A node proposes one at a time, so other writes wait for few of them.
     pub(super) async fn execute_heavy(
         &self,
-        command: KvCommand,
+        command: Arc<KvCommand>,
         response_bytes: usize,
         idempotency: &Idempotency,
     ) -> Result<Reserved<Executed>> {
@@ -101,10 +97,12 @@ impl Service {
     }
 
     /// The estimate may be that of a branch that does not run, so the write does not insist on more than the minimum.
+    /// But a response that has to be read from the history must not wait for memory: a compaction could overtake it.
     async fn reserve_response(&self, estimated_bytes: usize) -> Result<Reservation> {
         let bytes = with_encoding(estimated_bytes);
         let minimum = self.memory().pool().size().minimum(MemoryKind::Responses);
-        self.reserve(MemoryKind::Responses, bytes.min(minimum)..=bytes).await
+        let required = if estimated_bytes > WRITE_RESPONSE_BYTES_MAX { bytes } else { bytes.min(minimum) };
+        self.reserve(MemoryKind::Responses, required..=bytes).await
     }
 
     /// Enforces `--max-request-bytes`. The REST API has its own limit for a JSON document.
@@ -144,6 +142,8 @@ fn with_response_memory(value: Executed, mut memory: Reservation) -> Reserved<Ex
     let len = match &value.outcome {
         KvOutcome::Txn(txn) => txn.encoded_len(),
         KvOutcome::Put { prev_kv: Some(kv), .. } => kv.encoded_len(),
+        // The response is still to be read.
+        KvOutcome::ResponseTooLarge { .. } => return Reserved { value, memory: Some(memory) },
         _ => 0,
     };
     memory.force(with_encoding(len));

@@ -102,7 +102,7 @@ impl Service {
         Ok(check(self.permissions(view)?)?)
     }
 
-    async fn query<T>(&self, view: &View, read: impl Fn(&dyn StateRef) -> T) -> Result<T> {
+    async fn query_pinned<T>(&self, view: &View, read: impl Fn(&dyn StateRef) -> T) -> Result<T> {
         Ok(view.query(read)?)
     }
 

@@ -20,6 +20,7 @@ var allCases = []burstCase{
 	{name: "puts-prev-kv", run: replaceLargeValues},
 	{name: "puts-txn", run: putBatches},
 	{name: "puts-gateway", run: putThroughGateway},
+	{name: "delete-huge", run: takeArchive, mayNeverFit: true},
 	{name: "goroutines", run: putAndGetInGoroutines},
 
 	{name: "gets", run: getLargeValue},

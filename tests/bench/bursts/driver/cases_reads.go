@@ -84,7 +84,6 @@ func listThroughGateway(t *trial) error {
 }
 
 func listHugePage(t *trial) error {
-	archive := dataSet{prefix: "archive/", count: 800, valueBytes: 100 * kB}
 	client, err := t.connectAndLoad(archive)
 	if err != nil {
 		return err

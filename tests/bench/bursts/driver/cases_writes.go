@@ -38,6 +38,26 @@ func replaceLargeValues(t *trial) error {
 	return nil
 }
 
+func takeArchive(t *trial) error {
+	client, err := t.connectAndLoad(archive)
+	if err != nil {
+		return err
+	}
+	t.burst(1, func(int) error {
+		response, err := client.Delete(t.ctx, archive.prefix, clientv3.WithPrefix(), clientv3.WithPrevKV())
+		if err != nil {
+			return err
+		}
+		for index, previous := range response.PrevKvs {
+			if err := archive.expectValue(index, previous.Value); err != nil {
+				return err
+			}
+		}
+		return expectCount("previous values", len(response.PrevKvs), archive.count)
+	})
+	return nil
+}
+
 func putBatches(t *trial) error {
 	const transactions = 50
 	// etcd's default for --max-txn-ops.

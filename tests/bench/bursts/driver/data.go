@@ -21,6 +21,9 @@ type dataSet struct {
 // One page of a Kubernetes list, 3 MB.
 var pods = dataSet{prefix: "pods/", count: 500, valueBytes: 6 * kB}
 
+// 80 MB, which a node with 256 MiB cannot return at once.
+var archive = dataSet{prefix: "archive/", count: 800, valueBytes: 100 * kB}
+
 // Each value is a slice of this text, at its own offset. So values differ, and cost the client no time to build.
 var randomText = makeRandomText(2 * mB)
 

@@ -31,7 +31,7 @@ impl From<Error> for Status {
                 (Code::Unavailable, "request timed out, possibly due to previous leader failure".to_owned())
             }
             Error::NotApplied(reason) => (Code::Unavailable, reason.to_string()),
-            Error::ResponseTooLarge { .. } | Error::RequestTooComplex { .. } => {
+            Error::ResponseTooLarge { .. } | Error::WriteResponseTooLarge { .. } | Error::RequestTooComplex { .. } => {
                 (Code::ResourceExhausted, error.to_string())
             }
             Error::NotReady(why) => (Code::Unavailable, why.clone()),

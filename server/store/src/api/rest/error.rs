@@ -35,7 +35,7 @@ impl From<Error> for Problem {
                 "authentication is not enabled; send requests without credentials, or run `quorate auth enable`",
             ),
             Error::Service(cause) => Self::invalid(cause.to_string()),
-            Error::ResponseTooLarge { .. } | Error::RequestTooComplex { .. } => {
+            Error::ResponseTooLarge { .. } | Error::WriteResponseTooLarge { .. } | Error::RequestTooComplex { .. } => {
                 ProblemType::TooLarge.problem(error.to_string())
             }
             Error::NotReady(why) => ProblemType::NotReady.problem(why),

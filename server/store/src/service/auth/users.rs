@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
-use quorate::{Bytes, Consistency};
+use quorate::{Bytes, Consistency, View};
 use quorate_core::StateRef;
 use quorate_kv::api::ResponseHeader;
 use quorate_kv::auth::{
@@ -72,8 +72,12 @@ impl Service {
 
     async fn list_as_root<T: Send + 'static>(&self, read: fn(&dyn StateRef) -> T) -> Result<(ResponseHeader, T)> {
         let view = self.read_timed(Consistency::Linearizable).await?;
-        self.permissions(&view)?.root()?;
-        Ok((self.header_of(&view)?, self.query(&view, read).await?))
+        let store = self.clone();
+        let read = move |view: &View, state: &dyn StateRef| {
+            store.permissions(view)?.root()?;
+            Ok((store.header_of(view)?, read(state)))
+        };
+        self.query(view, read).await
     }
 
     async fn read_checked<T>(

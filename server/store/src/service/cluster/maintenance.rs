@@ -56,9 +56,12 @@ impl Service {
     pub(crate) async fn hash(&self, revision: i64) -> Result<(ResponseHeader, u32, i64)> {
         let view = self.freshest_view().await?;
         self.permissions(&view)?.root()?;
-        let read = move |state: &dyn StateRef| (quorate_kv::hash(state, revision), quorate_kv::last_compaction(state));
-        let (hash, compacted) = self.full_scan(&view, read).await?;
-        Ok((self.header_of(&view)?, hash?, compacted))
+        let store = self.clone();
+        let read = move |view: &View, state: &dyn StateRef| {
+            store.permissions(view)?.root()?;
+            Ok((store.header_of(view)?, quorate_kv::hash(state, revision)?, quorate_kv::last_compaction(state)))
+        };
+        self.full_scan(view, read).await?
     }
 
     /// A linearizable view if possible, otherwise a stale one. Operators request alarms during outages.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant};
 use quorate::inside::{Moment, Runtime, lock};
-use quorate::{Consistency, StateRef};
+use quorate::{Consistency, StateRef, View};
 use quorate_kv::UsageByPrefix;
 
 use crate::service::{Result, Service};
@@ -75,15 +75,22 @@ impl Service {
     /// Scans all keys below a prefix, and the whole history. Does not start a history.
     pub(crate) async fn growth(&self, prefix: Vec<u8>, consistency: Consistency) -> Result<PrefixGrowth> {
         let view = self.read_as_root(consistency).await?;
-        let (revision, oldest) = view.query(|state| {
-            (quorate_kv::revision(state), quorate_kv::keeps_history(state).then(|| quorate_kv::compacted(state)))
-        })?;
+        let store = self.clone();
+        let scan = move |view: &View, state: &dyn StateRef| {
+            store.permissions(view)?.root()?;
+            Ok(store.growth_in(state, &prefix))
+        };
+        self.full_scan(view, scan).await?
+    }
+
+    fn growth_in(&self, state: &dyn StateRef, prefix: &[u8]) -> PrefixGrowth {
+        let revision = quorate_kv::revision(state);
+        let oldest = quorate_kv::keeps_history(state).then(|| quorate_kv::compacted(state));
         self.revision_samples.record(revision);
         // The history of an empty store starts at 1, and is complete.
         let readable = oldest.filter(|oldest| *oldest > 1).unwrap_or(0);
         let (window, earlier) = self.revision_samples.oldest_from(readable).unwrap_or((Duration::ZERO, revision));
-        let scan = move |state: &dyn StateRef| quorate_kv::prefix_usage(state, &prefix, earlier, PREFIXES_MAX);
-        let usage = self.full_scan(&view, scan).await?;
-        Ok(PrefixGrowth { revision, window, is_exact: oldest.is_some(), usage })
+        let usage = quorate_kv::prefix_usage(state, prefix, earlier, PREFIXES_MAX);
+        PrefixGrowth { revision, window, is_exact: oldest.is_some(), usage }
     }
 }

@@ -1,6 +1,6 @@
 //! Finds the client that wrote a revision, or explains why it is unknown.
 
-use quorate::{Consistency, StateRef};
+use quorate::{Consistency, StateRef, View};
 use quorate_kv::LastChange;
 use serde::{Deserialize, Serialize};
 
@@ -52,8 +52,13 @@ impl Service {
 
     pub(crate) async fn writers(&self, revisions: &[u64], read: Consistency) -> Result<WritersResponse> {
         let requested = revisions.to_vec();
-        let (current, leases) =
-            self.query(&self.read_as_root(read).await?, move |state| leases_deleted(state, &requested)).await?;
+        let view = self.read_as_root(read).await?;
+        let store = self.clone();
+        let find = move |view: &View, state: &dyn StateRef| {
+            store.permissions(view)?.root()?;
+            Ok(leases_deleted(state, &requested))
+        };
+        let (current, leases) = self.query(view, find).await?;
         let cluster = ClusterWriters::of(self.fan_out(WRITERS_TOPIC, revisions).await);
         let mut found = WritersResponse::default();
         for (&revision, lease) in revisions.iter().zip(leases.iter().map(Option::as_deref)) {

@@ -164,8 +164,18 @@ fn downcast<T: 'static>(result: ScanResult) -> T {
 }
 
 impl Service {
-    /// Runs a read whose result is small, in this very state.
+    /// Runs a read whose result is small, in `view` or in a later state.
     pub(crate) async fn query<T: Send + 'static>(
+        &self,
+        view: View,
+        read: impl Fn(&View, &dyn StateRef) -> Result<T> + Send + Sync + 'static,
+    ) -> Result<T> {
+        let read = move |view: &View, state: &dyn StateRef, _: Reserve<'_>| read(view, state);
+        Ok(self.query_reserving(view.into(), Work::default(), read).await?.value)
+    }
+
+    /// Runs a read whose result is small, in this very state.
+    pub(crate) async fn query_pinned<T: Send + 'static>(
         &self,
         view: &View,
         read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
@@ -184,7 +194,7 @@ impl Service {
         read: impl Fn(&View, &dyn StateRef) -> Result<T> + Send + Sync + 'static,
     ) -> Result<Option<(T, bool)>> {
         let read: Arc<ErasedRead> = Arc::new(move |view, state, _| Ok(Box::new(read(view, state)?)));
-        let found = self.run_scan(view.into(), Scan { read, other, removed_max }).await?;
+        let found = self.run_scan(view.into(), Scan { read, other, removed_max }, None).await?;
         Ok(found.map(|(result, stage)| (downcast(result.value), stage == Stage::Long)))
     }
 
@@ -197,8 +207,19 @@ impl Service {
         other: Work,
         read: impl Fn(&View, &dyn StateRef, Reserve<'_>) -> Result<T> + Send + Sync + 'static,
     ) -> Result<Reserved<T>> {
+        self.query_holding(view, other, None, read).await
+    }
+
+    /// As [`query_reserving`](Self::query_reserving), starting with memory that is already reserved.
+    pub(super) async fn query_holding<T: Send + 'static>(
+        &self,
+        view: ScanView,
+        other: Work,
+        memory: Option<Reservation>,
+        read: impl Fn(&View, &dyn StateRef, Reserve<'_>) -> Result<T> + Send + Sync + 'static,
+    ) -> Result<Reserved<T>> {
         let read: Arc<ErasedRead> = Arc::new(move |view, state, reserve| Ok(Box::new(read(view, state, reserve)?)));
-        let found = self.run_scan(view, Scan { read, other, removed_max: u64::MAX }).await?;
+        let found = self.run_scan(view, Scan { read, other, removed_max: u64::MAX }, memory).await?;
         Ok(found.expect("the number of tombstones is not limited").0.map(downcast))
     }
 
@@ -207,19 +228,24 @@ impl Service {
         without_encoding(self.memory().pool().size().reservation_max())
     }
 
-    /// Scans the whole store.
+    /// Scans the whole store, in `view` or in a later state.
     pub(crate) async fn full_scan<T: Send + 'static>(
         &self,
-        view: &View,
-        read: impl FnOnce(&dyn StateRef) -> T + Send + 'static,
+        view: View,
+        read: impl FnOnce(&View, &dyn StateRef) -> T + Send + 'static,
     ) -> Result<T, ReadError> {
-        self.on_thread(&self.scans.full, &mut ScanView::pinned(view), |view| view.query(read)).await
+        self.on_thread(&self.scans.full, &mut view.into(), |view| view.query(|state| read(view, state))).await
     }
 
     /// Returns the result and the stage that found it; `None` beyond the limit of tombstones.
-    async fn run_scan(&self, mut view: ScanView, scan: Scan) -> Result<Option<(Reserved<ScanResult>, Stage)>> {
+    async fn run_scan(
+        &self,
+        mut view: ScanView,
+        scan: Scan,
+        memory: Option<Reservation>,
+    ) -> Result<Option<(Reserved<ScanResult>, Stage)>> {
         let budgets = self.options.budgets;
-        let mut memory = self.memory().empty(MemoryKind::Responses);
+        let mut memory = memory.unwrap_or_else(|| self.memory().empty(MemoryKind::Responses));
         let mut stage = Stage::Inline;
         let mut restarts = 0;
         loop {

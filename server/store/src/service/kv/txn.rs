@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use quorate::{Consistency, Reason, StateRef, View, Work};
+use quorate::{Bytes, Consistency, Reason, StateRef, View, Work};
 use quorate_core::probe;
 use quorate_kv::api::{Request, RequestOp, TxnRequest, TxnResponse};
-use quorate_kv::{KvCommand, KvError, KvOutcome, Reserve};
+use quorate_kv::{DroppedResponse, KvCommand, KvError, KvOutcome, Reserve, WRITE_RESPONSE_BYTES_MAX};
 
-use crate::service::memory::Reserved;
-use crate::service::{Error, Executed, Idempotency, Result, Service};
+use crate::service::memory::{MemoryKind, Reservation, Reserved, Shortage};
+use crate::service::{Error, Executed, Idempotency, IdempotencyError, Result, Service};
 use crate::tuning::REJECTION;
 
 /// How a transaction reads: [`quorate_kv::read_txn_within`], or with a further limit.
@@ -55,18 +55,54 @@ impl Service {
         if request.only_reads() && !idempotency.has_key() {
             return Box::pin(self.read_txn(request, read)).await;
         }
-        let (TxnCost { is_heavy, response_bytes }, request) = if has_only_single_keys(&request) {
-            (TxnCost { is_heavy: false, response_bytes: self.returned_bytes(&request).await }, request)
-        } else {
-            Box::pin(self.measure(request, idempotency)).await?
+        let returned_bytes =
+            if has_only_single_keys(&request) { Some(self.returned_bytes(&request).await) } else { None };
+        let (TxnCost { is_heavy, response_bytes }, request) = match returned_bytes {
+            Some(response_bytes @ ..=WRITE_RESPONSE_BYTES_MAX) => {
+                (TxnCost { is_heavy: false, response_bytes }, request)
+            }
+            _ => Box::pin(self.measure(request, idempotency)).await?,
         };
+        let command = Arc::new(KvCommand::Txn(request));
         let Reserved { value: Executed { revision, outcome, .. }, memory } = if is_heavy {
-            Box::pin(self.execute_heavy(KvCommand::Txn(request), response_bytes, idempotency)).await?
+            Box::pin(self.execute_heavy(command.clone(), response_bytes, idempotency)).await?
         } else {
-            self.execute_reserving(&KvCommand::Txn(request), response_bytes, idempotency).await?
+            self.execute_reserving(&command, response_bytes, idempotency).await?
         };
-        let KvOutcome::Txn(response) = outcome else { return Err(Error::unexpected_response()) };
-        Ok(Reserved { value: TxnResponse { header: Some(self.header(revision)), ..response }, memory })
+        let response = match outcome {
+            KvOutcome::Txn(value) => Reserved { value, memory },
+            KvOutcome::ResponseTooLarge { succeeded } => {
+                let dropped = DroppedResponse { revision, succeeded, bytes_min: WRITE_RESPONSE_BYTES_MAX + 1 };
+                // Whatever prevents the read, the client must learn that the write was applied.
+                let found = Box::pin(self.read_dropped(command, dropped, memory)).await;
+                found.map_err(|_| IdempotencyError::ResponseDropped { revision, succeeded: Some(succeeded) })?
+            }
+            _ => return Err(Error::unexpected_response()),
+        };
+        Ok(response.map(|response| TxnResponse { header: Some(self.header(revision)), ..response }))
+    }
+
+    /// Reads the response to an applied transaction from the history, with the memory that was reserved for it. The
+    /// state machine has already checked the caller's permissions for these keys.
+    async fn read_dropped(
+        &self,
+        command: Arc<KvCommand>,
+        dropped: DroppedResponse,
+        memory: Option<Reservation>,
+    ) -> Result<Reserved<TxnResponse>> {
+        // A follower may not have applied the transaction yet.
+        let view = self.node.read(Consistency::Linearizable).await?;
+        let bytes_max = self.result_bytes_max();
+        let read = move |_: &View, state: &dyn StateRef, reserve: Reserve<'_>| {
+            let KvCommand::Txn(txn) = &*command else { return Err(Error::unexpected_response()) };
+            let found = quorate_kv::replay_txn(state, txn, dropped, reserve);
+            if found == Err(KvError::TooLarge) {
+                // The estimate was too low, and the size is unknown.
+                reserve(bytes_max);
+            }
+            found?.ok_or_else(Error::unexpected_response)
+        };
+        self.query_holding(view.into(), self.options.budgets.skip_inline(), memory, read).await
     }
 
     async fn read_txn(&self, request: TxnRequest, read: TxnReadFn) -> Result<Reserved<TxnResponse>> {
@@ -102,20 +138,33 @@ impl Service {
         view.and_then(|view| view.query(|state| quorate_kv::txn_bytes(state, txn, usize::MAX))).unwrap_or(0)
     }
 
-    /// Estimates the response to any transaction.
-    async fn scan_returned_bytes(&self, txn: &Arc<TxnRequest>) -> Result<usize> {
+    /// Estimates the response to any transaction. Fails if it can never fit: such a write must not be applied.
+    async fn scan_returned_bytes(
+        &self,
+        txn: &Arc<TxnRequest>,
+        idempotency: &Idempotency,
+        read: Consistency,
+    ) -> Result<usize> {
         if !returns_keys(txn) {
             return Ok(0);
         }
-        let view = self.node.read(Consistency::Stale).await?;
+        let view = self.node.read(read).await?;
         let txn = txn.clone();
         let store = self.clone();
+        let record_key = idempotency.key(self.caller());
         let size = txn.size();
         let measure = move |view: &View, state: &dyn StateRef, _: Reserve<'_>| {
             // The state machine reports a missing permission.
             let is_permitted = store.permissions(view).is_ok_and(|permissions| permissions.txn(state, &txn).is_ok());
-            let bytes_max = store.result_bytes_max().min(quorate_kv::WRITE_RESPONSE_BYTES_MAX);
-            Ok(if is_permitted { quorate_kv::txn_bytes(state, &txn, bytes_max) } else { 0 })
+            if !is_permitted || is_retry(state, record_key.as_ref()) {
+                return Ok(0);
+            }
+            let bytes_max = store.result_bytes_max().max(WRITE_RESPONSE_BYTES_MAX);
+            let bytes = quorate_kv::txn_bytes(state, &txn, bytes_max + 1);
+            if bytes > bytes_max {
+                return Err(Error::WriteResponseTooLarge { bytes_max });
+            }
+            Ok(bytes.min(store.result_bytes_max()))
         };
         Ok(self.query_reserving(view.into(), size, measure).await?.value)
     }
@@ -132,7 +181,13 @@ impl Service {
                 }
                 is_heavy => is_heavy,
             }?;
-        let response_bytes = self.scan_returned_bytes(&request).await?;
+        let response_bytes = match self.scan_returned_bytes(&request, idempotency, Consistency::Stale).await {
+            Err(Error::WriteResponseTooLarge { .. }) => {
+                let measured = self.scan_returned_bytes(&request, idempotency, Consistency::Linearizable).await;
+                measured.inspect_err(|_| self.memory().pool().record(MemoryKind::Responses, Shortage::TooLarge))
+            }
+            bytes => bytes,
+        }?;
         Ok((TxnCost { is_heavy, response_bytes }, Arc::unwrap_or_clone(request)))
     }
 
@@ -145,12 +200,7 @@ impl Service {
         let size = request.size();
         let measure = move |view: &View, state: &dyn StateRef| -> Result<Work> {
             store.permissions(view)?.txn(state, &request)?;
-            // A retry of a transaction that was applied gets its response, whatever it would cost now.
-            if record_key.as_ref().is_some_and(|key| quorate_kv::IdempotentCommand::has_record(state, key)) {
-                Ok(size)
-            } else {
-                Ok(quorate_kv::txn_work(state, &request)?)
-            }
+            if is_retry(state, record_key.as_ref()) { Ok(size) } else { Ok(quorate_kv::txn_work(state, &request)?) }
         };
         let work_max = view.query(|state| quorate_kv::usage(state).settings.unwrap_or_default().work_max)?;
         let removed_max = work_max.rows.saturating_mul(REJECTION.tombstones_percent.get()) / 100;
@@ -163,6 +213,11 @@ impl Service {
         self.node.start_commit().await;
         Err(Error::NotApplied(Reason::Overloaded))
     }
+}
+
+/// A retry of a transaction that was applied gets its response, whatever it would cost now.
+fn is_retry(state: &dyn StateRef, record_key: Option<&Bytes>) -> bool {
+    record_key.is_some_and(|key| quorate_kv::IdempotentCommand::has_record(state, key))
 }
 
 /// Whether a transaction is small, and returns no range of deleted keys.

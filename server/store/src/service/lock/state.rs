@@ -111,7 +111,7 @@ impl Service {
         }
         let scan = scan.clone();
         let entries: Vec<_> = reads.iter().map(|read| read.own.clone()).collect();
-        Ok(self.query(&view, move |state: &dyn StateRef| scan.read(state, &entries)).await??)
+        Ok(self.query_pinned(&view, move |state: &dyn StateRef| scan.read(state, &entries)).await??)
     }
 }
 

@@ -39,7 +39,7 @@ impl Service {
         let find = move |state: &dyn StateRef| {
             short_history(state, watcher.next, brief).or_else(|| history_of_keys(state, &watcher, limit))
         };
-        let found = self.query(view, find).await?;
+        let found = self.query_pinned(view, find).await?;
         // A client may create thousands of watchers at once.
         Runtime::yield_now().await;
         Ok(found)

@@ -129,7 +129,7 @@ impl Service {
         let known = move || store.hub.first_event_revision.get().copied().filter(|_| compacted == 1);
         let find = known.clone();
         let find = move |state: &dyn StateRef| find().unwrap_or_else(|| quorate_kv::first_event_revision(state));
-        let oldest = if let Some(oldest) = known() { oldest } else { self.query(view, find).await? };
+        let oldest = if let Some(oldest) = known() { oldest } else { self.query_pinned(view, find).await? };
         if compacted == 1 {
             self.hub.first_event_revision.get_or_init(|| oldest);
         }
