@@ -32,6 +32,8 @@ const UNITS: usize = 16;
 const RESERVATION_UNITS_MAX: usize = 6;
 /// A reservation of up to this fraction of the pool is small.
 const SMALL_DIVISOR: usize = 256;
+/// The same in a large pool, where the largest requests would otherwise share a queue with ordinary ones.
+const SMALL_BYTES_MAX: usize = 1 << 20;
 
 impl MemoryKind {
     pub(crate) const ALL: [Self; 5] =
@@ -92,7 +94,7 @@ impl PoolSize {
     }
 
     pub(super) fn is_small(self, bytes: usize) -> bool {
-        bytes <= self.bytes() / SMALL_DIVISOR
+        bytes <= (self.bytes() / SMALL_DIVISOR).min(SMALL_BYTES_MAX)
     }
 }
 

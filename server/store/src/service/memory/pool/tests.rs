@@ -70,6 +70,16 @@ async fn small_reservation_overtakes_large_waiters() {
 }
 
 #[tokio::test]
+async fn ordinary_request_overtakes_the_largest_ones_in_a_large_pool() {
+    let pool = MemoryPool::for_limit(4 << 30);
+    let upload_bytes = with_encoding(1 << 20);
+    let _stalled = fill(&pool, Requests, upload_bytes);
+    let account = pool.account();
+    let _waiting = enqueue(&account, Requests, upload_bytes);
+    assert!(pool.account().try_reserve(Requests, with_encoding(100 << 10)).is_some());
+}
+
+#[tokio::test]
 async fn busy_connection_leaves_a_unit_to_the_others() {
     let pool = pool();
     let busy = pool.account();
