@@ -166,8 +166,12 @@ fn memory_is_bounded_with_1000_stalled_uploads() {
 fn memory_is_bounded_with_10000_idle_connections() {
     for mut fixture in Fixture::plain_and_tls("overload-idle") {
         let mut reused = fixture.connect(GOOD);
+        let probe = b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n";
+        let mut flood = fixture.flood(5_100, probe);
+        // On a slow host, all handshakes together take longer than a connection may be idle.
+        assert_eq!(send(&mut reused, "GET", "/livez", None).expect("a response").status, 200);
         // Slightly more than the connection limit.
-        let flood = fixture.flood(10_200, b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n");
+        flood.extend(fixture.flood(5_100, probe));
         assert!(flood.len() >= 10_000);
         let times = fixture.measure_good(&mut reused);
         assert!(fixture.report("10,000 idle connections", times) < 600);
