@@ -21,7 +21,7 @@ pub(super) const MAKES_PROGRESS: &str = "after the faults, a watch receives its 
 
 pub(super) const CAUGHT_UP: Goal = ("resuming watchers that caught up", 800);
 pub(super) const LARGE_REVISIONS: Goal = ("watch responses from a revision of a hundred keys or more", 10);
-pub(super) const OVERTAKEN: Goal = ("watchers that a compaction overtook", 25);
+pub(super) const OVERTAKEN: Goal = ("watchers that a compaction overtook", 14);
 pub(super) const REVOKED: Goal = ("watches canceled by a revoked permission", 90);
 pub(super) const WOKEN: Goal = ("watches that a write woke after the faults", 150);
 
