@@ -66,3 +66,31 @@ fn delete_whose_response_can_never_fit_is_not_applied() {
     assert!(status.to_string().contains("request not applied: its response would exceed 32 MiB"), "{status}");
     assert_eq!(client.call("KV/Range", &all_jobs()) / JOB_BYTES, JOBS);
 }
+
+/// The history cannot show whether this transaction deleted the key, or followed another that did.
+#[test]
+fn transaction_whose_response_cannot_be_rebuilt_is_reported_as_applied() {
+    let cluster = Cluster::started("lost-response", 1);
+    let port = cluster.nodes[0].api_port;
+    let mut client = http::Client::new(port, TIMEOUT);
+    cluster.put(0, "a", &format!("\"{}\"", "x".repeat(JOB_BYTES)));
+    cluster.put(0, "b", "1");
+    cluster.put(0, "c", "2");
+
+    let gets = r#"{"get": {"key": "a"}}, "#.repeat(JOBS);
+    let txn = format!(r#"{{"then": [{gets} {{"delete": {{"key": "b"}}}}]}}"#);
+    let response = client.send("POST", "/txn", Some(txn.as_bytes())).expect("a response");
+    assert_eq!((response.status, response.problem().as_deref()), (409, Some("answer-not-kept")));
+    let problem = response.json();
+    assert!(problem["outcome"] == "applied" && problem["succeeded"] == true, "{problem}");
+    assert_eq!(http::get(port, "/kv/b").expect("a response").status, 404);
+
+    // The gateway reports the gRPC code and message. The keys are `a` and `c`.
+    let ranges = r#"{"request_range": {"key": "YQ=="}}, "#.repeat(JOBS);
+    let txn = format!(r#"{{"success": [{ranges} {{"request_delete_range": {{"key": "Yw=="}}}}]}}"#);
+    let status = client.send("POST", "/v3/kv/txn", Some(txn.as_bytes())).expect("a response").json();
+    let revision = problem["revision"].as_u64().expect("a revision") + 1;
+    assert_eq!(status["code"], 9, "FAILED_PRECONDITION is not retried: {status}");
+    assert!(status.to_string().contains(&format!("the write was applied at revision {revision},")), "{status}");
+    assert_eq!(http::get(port, "/kv/c").expect("a response").status, 404);
+}
