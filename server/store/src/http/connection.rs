@@ -349,11 +349,13 @@ pub(super) struct TrackedSocket {
     has_keepalive: bool,
     /// Whether hyper has written a response of its own, which was withheld.
     is_suppressing: bool,
+    /// Whether the connection has ended without being aborted.
+    is_finished: bool,
 }
 
 impl TrackedSocket {
     pub(super) fn new(socket: ClientSocket, connection: Arc<ConnState>, stats: Arc<ConnectionCounters>) -> Self {
-        Self { socket, connection, stats, has_keepalive: false, is_suppressing: false }
+        Self { socket, connection, stats, has_keepalive: false, is_suppressing: false, is_finished: false }
     }
 
     fn sent(&self, polled: IoPoll<usize>) -> IoPoll<usize> {
@@ -368,6 +370,11 @@ impl TrackedSocket {
         let polled = Pin::new(&mut self.socket).poll_flush(cx);
         self.connection.blocked.store(polled.is_pending(), Relaxed);
         polled
+    }
+
+    /// Called when the connection has ended. The kernel then delivers its last response, even if it is evicted later.
+    pub(super) fn finish(&mut self) {
+        self.is_finished = self.connection.close_mode() != CloseMode::Abort;
     }
 
     /// Whether a response was withheld. If so, the caller sends a replacement, while the client may still be sending.
@@ -411,6 +418,7 @@ impl TrackedSocket {
 impl Drop for TrackedSocket {
     fn drop(&mut self) {
         if self.connection.close_mode() == CloseMode::Abort
+            && !self.is_finished
             && let Some(tcp) = self.socket.tcp()
         {
             // Otherwise the kernel would keep trying to send what the client does not read. An error is harmless.

@@ -21,6 +21,7 @@
 //! connection stays open briefly, because its client may be sending a request.
 
 mod call;
+mod close_pacer;
 mod connection;
 mod connection_limit;
 mod framing;
@@ -57,6 +58,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 pub(crate) use self::call::CallInfo;
+use self::close_pacer::ClosePacer;
 use self::connection::{CloseMode, ConnState, TrackedSocket};
 use self::connection_limit::{ConnectionLimit, ConnectionPermit};
 pub(crate) use self::handshake::AcceptorTls;
@@ -92,6 +94,7 @@ const DRAIN_TICK_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct HttpServer {
     limit: Arc<ConnectionLimit>,
     handshakes: HandshakeLimiter,
+    closes: ClosePacer,
     hosts: HostPolicy,
     request_log: Arc<RequestLog>,
 }
@@ -118,7 +121,7 @@ impl HttpServer {
     }
 
     fn with_limit(limit: Arc<ConnectionLimit>, hosts: HostPolicy, request_log: Arc<RequestLog>) -> Arc<Self> {
-        Arc::new(Self { limit, handshakes: HandshakeLimiter::new(), hosts, request_log })
+        Arc::new(Self { limit, handshakes: HandshakeLimiter::new(), closes: ClosePacer::new(), hosts, request_log })
     }
 
     /// Checks all connections periodically. Time during which the process is paused does not count.
@@ -222,9 +225,9 @@ impl HttpServer {
         let origin = ClientOrigin { address: Some(permit.address.ip().to_canonical()), certificate_name, memory };
         // Boxed, so that a connection needs no memory for these futures before it sends anything.
         if is_http2 {
-            Box::pin(http2::serve(socket, connection, hosts, &tracked, &origin, routes)).await
+            Box::pin(http2::serve(socket, connection, &self.closes, hosts, &tracked, &origin, routes)).await
         } else {
-            Box::pin(serve_http1(socket, connection, hosts, &tracked, &origin, routes)).await
+            Box::pin(serve_http1(socket, connection, &self.closes, hosts, &tracked, &origin, routes)).await
         }
     }
 }
@@ -237,6 +240,7 @@ fn connections_for_fds(files: u64) -> u64 {
 async fn serve_http1(
     stream: ClientSocket,
     connection: &Arc<ConnState>,
+    closes: &ClosePacer,
     hosts: &HostPolicy,
     tracked: &TrackedConnection,
     origin: &ClientOrigin,
@@ -264,9 +268,17 @@ async fn serve_http1(
         Pin::new(&mut serving).graceful_shutdown();
         Pin::new(&mut serving).poll(cx)
     });
-    // Connection errors are not logged: they concern only the client.
-    if let Some(Err(error)) = connection.unless(CloseMode::Abort, served).await {
-        let http1::Parts { mut io, read_buf, .. } = serving.into_parts();
-        connection.unless(CloseMode::Abort, Box::pin(malformed::respond(io.inner_mut(), &error, &read_buf))).await;
-    }
+    let ended = connection.unless(CloseMode::Abort, served).await;
+    let mut socket = {
+        // This drops the handler of an unfinished request.
+        let http1::Parts { io, read_buf, .. } = serving.into_parts();
+        let mut socket = io.into_inner();
+        // Connection errors are not logged: they concern only the client.
+        if let Some(Err(error)) = ended {
+            connection.unless(CloseMode::Abort, Box::pin(malformed::respond(&mut socket, &error, &read_buf))).await;
+        }
+        socket
+    };
+    socket.finish();
+    closes.wait_for_turn().await;
 }

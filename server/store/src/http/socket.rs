@@ -23,6 +23,8 @@ pub(super) struct ClientSocket {
     layer: SocketLayer,
     /// Bytes that were peeked at, and are still to be read.
     peeked: Vec<u8>,
+    /// Whether the client has closed its side.
+    has_ended: bool,
     /// The user that the client's certificate names.
     pub(super) certificate_name: Option<Arc<str>>,
 }
@@ -36,15 +38,19 @@ enum SocketLayer {
 
 impl ClientSocket {
     pub(super) fn plain(stream: TcpStream) -> Self {
-        Self { layer: SocketLayer::Plain(stream), peeked: Vec::new(), certificate_name: None }
+        Self::new(SocketLayer::Plain(stream), None)
     }
 
     pub(super) fn tls(stream: TlsStream<TcpStream>, certificate_name: Option<Arc<str>>) -> Self {
-        Self { layer: SocketLayer::Tls(Box::new(stream)), peeked: Vec::new(), certificate_name }
+        Self::new(SocketLayer::Tls(Box::new(stream)), certificate_name)
     }
 
     pub(super) fn other(stream: Box<dyn ByteStream>) -> Self {
-        Self { layer: SocketLayer::Other(stream), peeked: Vec::new(), certificate_name: None }
+        Self::new(SocketLayer::Other(stream), None)
+    }
+
+    fn new(layer: SocketLayer, certificate_name: Option<Arc<str>>) -> Self {
+        Self { layer, peeked: Vec::new(), has_ended: false, certificate_name }
     }
 
     /// The underlying TCP stream, if there is one.
@@ -97,11 +103,13 @@ impl AsyncRead for ClientSocket {
                 return Poll::Ready(Ok(()));
             }
         }
+        let free_bytes = buf.remaining();
         let polled = match &mut self.layer {
             SocketLayer::Plain(stream) => Pin::new(stream).poll_read(cx, buf),
             SocketLayer::Tls(stream) => Pin::new(&mut **stream).poll_read(cx, buf),
             SocketLayer::Other(stream) => Pin::new(stream).poll_read(cx, buf),
         };
+        self.has_ended |= matches!(polled, Poll::Ready(Ok(()))) && free_bytes > 0 && buf.remaining() == free_bytes;
         match polled {
             Poll::Pending if ahead > 0 => Poll::Ready(Ok(())),
             // Many clients half-close without `close_notify`, and await the response. HTTP detects truncation itself.
@@ -132,6 +140,10 @@ impl AsyncWrite for ClientSocket {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> IoPoll<()> {
+        if self.has_ended && matches!(self.layer, SocketLayer::Plain(_)) {
+            // No input is left to drain, so the caller closes the socket in its turn, which sends the FIN.
+            return Poll::Ready(Ok(()));
+        }
         ready!(self.as_mut().poll_flush(cx))?;
         match self.writer().poll_shutdown(cx) {
             // Only `close_notify` is blocked. It is not worth waiting for a client that does not read.

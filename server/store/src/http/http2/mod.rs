@@ -31,6 +31,7 @@ use self::recv_body::{BodyCollectors, COLLECT_INTERVAL_FRAMES};
 use self::stream::{ConnStreams, SendChunk};
 use self::windows::{CONNECTION_WINDOW_BYTES, WIDE_WINDOW_BYTES};
 use super::call::{ApiKind, CallInfo};
+use super::close_pacer::ClosePacer;
 use super::connection::{CloseMode, ConnState};
 use super::hosts::HostPolicy;
 use super::routes::Routes;
@@ -57,6 +58,7 @@ const FLUSH_GRACE: Duration = Duration::from_millis(100);
 pub(super) async fn serve(
     socket: ClientSocket,
     connection: &ConnState,
+    closes: &ClosePacer,
     hosts: &HostPolicy,
     tracked: &TrackedConnection,
     origin: &ClientOrigin,
@@ -101,6 +103,7 @@ pub(super) async fn serve(
         () = drained(&streams) => {}
         () = io_loop => {}
     }
+    closes.wait_for_turn().await;
 }
 
 /// Reads the rest of the client's preface; `None` if it is invalid or times out.
