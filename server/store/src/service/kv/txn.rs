@@ -2,7 +2,10 @@
 //! work is measured before it is proposed.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Runtime;
 use quorate::{Bytes, Consistency, Reason, StateRef, View, Work};
 use quorate_core::probe;
 use quorate_kv::api::{Request, RequestOp, TxnRequest, TxnResponse};
@@ -11,6 +14,9 @@ use quorate_kv::{DroppedResponse, KvCommand, KvError, KvOutcome, Reserve, WRITE_
 use crate::service::memory::{MemoryKind, Reservation, Reserved, Shortage};
 use crate::service::{Error, Executed, Idempotency, IdempotencyError, Result, Service};
 use crate::tuning::REJECTION;
+
+/// How long a node waits to apply a write whose response it has to read from the history.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How a transaction reads: [`quorate_kv::read_txn_within`], or with a further limit.
 type TxnReadFn = fn(&dyn StateRef, &TxnRequest, Reserve<'_>) -> Result<TxnResponse, KvError>;
@@ -90,8 +96,9 @@ impl Service {
         dropped: DroppedResponse,
         memory: Option<Reservation>,
     ) -> Result<Reserved<TxnResponse>> {
-        // A follower may not have applied the transaction yet.
-        let view = self.node.read(Consistency::Linearizable).await?;
+        // A follower may not have applied the transaction yet. It is committed, so the read needs no quorum.
+        let caught_up = Runtime::timeout(CATCH_UP_TIMEOUT, self.view_with_revision(dropped.revision)).await;
+        let view = caught_up.map_err(|_| Error::NotApplied(Reason::Timeout))??;
         let bytes_max = self.result_bytes_max();
         let read = move |_: &View, state: &dyn StateRef, reserve: Reserve<'_>| {
             let KvCommand::Txn(txn) = &*command else { return Err(Error::unexpected_response()) };
@@ -103,6 +110,18 @@ impl Service {
             found?.ok_or_else(Error::unexpected_response)
         };
         self.query_holding(view.into(), self.options.budgets.skip_inline(), memory, read).await
+    }
+
+    /// Waits until this node has applied `revision`.
+    async fn view_with_revision(&self, revision: u64) -> Result<View> {
+        let mut applied = self.node.applied();
+        while applied.changed().await.is_some() {
+            let view = self.node.read(Consistency::Stale).await?;
+            if view.query(|state| quorate_kv::revision(state))? >= revision {
+                return Ok(view);
+            }
+        }
+        Err(Error::NotApplied(Reason::Stopping))
     }
 
     async fn read_txn(&self, request: TxnRequest, read: TxnReadFn) -> Result<Reserved<TxnResponse>> {
@@ -172,23 +191,22 @@ impl Service {
     /// Rejects a transaction that exceeds the work budget, even if the cluster's state machine does not do so yet.
     async fn measure(&self, request: TxnRequest, idempotency: &Idempotency) -> Result<(TxnCost, TxnRequest)> {
         let request = Arc::new(request);
-        let is_heavy = !request.is_small()
-            && match self.is_heavy(&request, idempotency, Consistency::Stale).await {
-                // Limits, keys or permissions may have changed at another node a moment ago.
-                Err(Error::Kv(KvError::TooManyOps | KvError::TooMuchWork) | Error::Permission(_)) => {
-                    probe!("txn: a node measures a transaction again in the newest state");
-                    self.is_heavy(&request, idempotency, Consistency::Linearizable).await
-                }
-                is_heavy => is_heavy,
-            }?;
-        let response_bytes = match self.scan_returned_bytes(&request, idempotency, Consistency::Stale).await {
-            Err(Error::WriteResponseTooLarge { .. }) => {
-                let measured = self.scan_returned_bytes(&request, idempotency, Consistency::Linearizable).await;
-                measured.inspect_err(|_| self.memory().pool().record(MemoryKind::Responses, Shortage::TooLarge))
-            }
-            bytes => bytes,
-        }?;
-        Ok((TxnCost { is_heavy, response_bytes }, Arc::unwrap_or_clone(request)))
+        let mut cost = self.cost_in(&request, idempotency, Consistency::Stale).await;
+        // Limits, keys or permissions may have changed at another node a moment ago.
+        if cost.as_ref().is_err_and(depends_on_state) {
+            probe!("txn: a node measures a transaction again in the newest state");
+            cost = self.cost_in(&request, idempotency, Consistency::Linearizable).await;
+        }
+        if let Err(Error::WriteResponseTooLarge { .. }) = cost {
+            self.memory().pool().record(MemoryKind::Responses, Shortage::TooLarge);
+        }
+        Ok((cost?, Arc::unwrap_or_clone(request)))
+    }
+
+    async fn cost_in(&self, txn: &Arc<TxnRequest>, idempotency: &Idempotency, read: Consistency) -> Result<TxnCost> {
+        let is_heavy = !txn.is_small() && self.is_heavy(txn, idempotency, read).await?;
+        let response_bytes = self.scan_returned_bytes(txn, idempotency, read).await?;
+        Ok(TxnCost { is_heavy, response_bytes })
     }
 
     /// Returns whether a transaction is heavy. Fails if it exceeds the work budget or lacks a permission.
@@ -213,6 +231,16 @@ impl Service {
         self.node.start_commit().await;
         Err(Error::NotApplied(Reason::Overloaded))
     }
+}
+
+/// Whether a newer state may not give this rejection.
+fn depends_on_state(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Kv(KvError::TooManyOps | KvError::TooMuchWork)
+            | Error::Permission(_)
+            | Error::WriteResponseTooLarge { .. }
+    )
 }
 
 /// A retry of a transaction that was applied gets its response, whatever it would cost now.
