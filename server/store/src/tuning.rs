@@ -66,6 +66,8 @@ quorate_core::tuning! {
     /// The thresholds at which a node delays or rejects a valid request. With lower values it may do so without a
     /// fault.
     pub(crate) const REJECTION: RejectionTuning = "rejection" {
+        /// A put that returns more than this is heavy.
+        light_put_response_bytes: usize = 1 << 20, drawn 1..=256;
         /// How long a heavy write waits for those before it.
         heavy_timeout: Duration = secs(60), drawn ms(20)..=secs(1);
         /// How long a request waits for memory.

@@ -98,7 +98,7 @@ pub(crate) struct SharedService {
     cutover: CutoverState,
     /// The account of all callers that have no connection to this node's HTTP server.
     local_memory: MemoryAccount,
-    heavy_txns: WorkLimiter,
+    heavy_writes: WorkLimiter,
     renewals: RenewalQueue,
     queue_reads: QueueReads,
     observer: OnceLock<Arc<dyn RequestObserver>>,
@@ -149,7 +149,7 @@ impl Service {
             etcd_snapshots: Arc::new(Semaphore::new(ETCD_SNAPSHOTS_MAX)),
             cutover: CutoverState::new(),
             local_memory: memory.account(),
-            heavy_txns: WorkLimiter::new(1),
+            heavy_writes: WorkLimiter::new(1),
             renewals: RenewalQueue::default(),
             queue_reads: QueueReads::default(),
             observer: OnceLock::new(),

@@ -84,7 +84,7 @@ impl Service {
     ) -> Result<Reserved<Executed>> {
         // The holder of the permit must not wait for memory: all heavy writes would.
         let memory = self.reserve_response(response_bytes).await?;
-        let permit = Runtime::timeout(REJECTION.heavy_timeout.get(), self.heavy_txns.acquire()).await;
+        let permit = Runtime::timeout(REJECTION.heavy_timeout.get(), self.heavy_writes.acquire()).await;
         REJECTION.heavy_timeout.record(permit.is_err());
         let permit = permit.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
         let store = self.clone();

@@ -1,5 +1,7 @@
 //! Puts, deletes, paged listings and history reads. Only operations that need the MVCC history start it.
 
+use std::sync::Arc;
+
 use quorate::{Bytes, Consistency, View, Work};
 use quorate_core::StateRef;
 use quorate_kv::api::{DeleteRangeRequest, DeleteRangeResponse, Request, Response, TxnRequest, TxnResponse};
@@ -7,6 +9,7 @@ use quorate_kv::{KeyRange, KvCommand, KvError, ListPage, Listing, PutCommand, Re
 
 use crate::service::memory::{MemoryKind, Reserved, with_encoding};
 use crate::service::{Error, Executed, Idempotency, Result, Service};
+use crate::tuning::REJECTION;
 
 impl Service {
     /// Puts one key. A new lease gets its id here.
@@ -22,7 +25,12 @@ impl Service {
         let len = view.and_then(|view| view.query(|state| quorate_kv::value_len(state, &put.request.key)));
         // A node that cannot read rejects the write, too.
         let response_bytes = put.request.key.len() + len.ok().flatten().unwrap_or(0);
-        Box::pin(self.execute_reserving(&KvCommand::Put(put), response_bytes, idempotency)).await
+        let command = KvCommand::Put(put);
+        // Every replica reads the previous value while other writes wait.
+        if REJECTION.light_put_response_bytes.is_exceeded_by(response_bytes) {
+            return Box::pin(self.execute_heavy(Arc::new(command), response_bytes, idempotency)).await;
+        }
+        Box::pin(self.execute_reserving(&command, response_bytes, idempotency)).await
     }
 
     /// Deletes a range, as a transaction with one operation.
