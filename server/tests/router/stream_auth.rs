@@ -137,3 +137,17 @@ async fn go_client_learns_of_a_revoked_permission_when_it_resumes() {
     watch.assert_must_resume("permission denied").await;
     Watch::open(&server, &headers).await.assert_rejected(DENIED).await;
 }
+
+#[tokio::test]
+async fn queued_progress_requests_do_not_keep_a_denied_watcher() {
+    let server = Server::with_users().await;
+    let token = server.bearer("ann", "secret").await;
+    let watch = Watch::open(&server, &[("authorization", &token), GO_CLIENT]).await.created().await;
+    as_root(&server, "DELETE", "/auth/users/ann/roles/app", String::new()).await;
+    // The watcher gets no event that would make it check its permission.
+    as_root(&server, "PUT", "/kv/other", "1".to_owned()).await;
+    for _ in 0..10 {
+        watch.send(r#"{"progress_request": {}}"#);
+    }
+    watch.assert_must_resume("permission denied").await;
+}

@@ -475,6 +475,10 @@ impl WatchStream {
         }
         // The order matters: once `up_to` is read, the mailbox has all runs up to it.
         let up_to = hub.up_to();
+        // A client that requests progress faster than it reads would otherwise keep a denied watcher forever.
+        if hub.auth_revision() > self.auth_revision {
+            self.check_permissions().await?;
+        }
         if !self.mailbox.is_idle() || self.is_urgent() {
             return Ok(WatchSync::Behind);
         }
