@@ -19,6 +19,11 @@ pub trait PeerCredential: Debug + Send + Sync {
     /// Whether every machine has the host of this `host:port`, so that it does not identify the peer.
     fn is_shared_host(&self, addr: &str) -> bool;
 
+    /// Whether the certificate names any host.
+    fn has_hosts(&self) -> bool {
+        true
+    }
+
     /// Describes the subject for messages.
     fn describe(&self) -> String;
 }

@@ -21,18 +21,46 @@ pub struct TlsFiles {
     pub key: PathBuf,
     /// The CAs that verify the other endpoint. All CAs in the file are trusted.
     pub trusted_ca: Option<PathBuf>,
+    /// The certificate revocation lists (CRLs) for the other endpoint: see [`TlsFiles::revoke`].
+    pub crl: Option<PathBuf>,
+    /// If not empty, the other endpoint's certificate must have one of these common names.
+    pub allowed_common_names: Vec<String>,
+    /// If not empty, the other endpoint's certificate must be valid for one of these host names or IP addresses.
+    pub allowed_hosts: Vec<String>,
+    /// The certificate and key with which a node dials its peers, if they differ from `cert` and `key`. If that
+    /// certificate is a client's, the node also accepts client certificates from its peers.
+    pub peer_client: Option<(PathBuf, PathBuf)>,
 }
 
 impl TlsFiles {
     /// A certificate and its key.
     pub fn new(cert: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
-        Self { cert: cert.into(), key: key.into(), trusted_ca: None }
+        Self {
+            cert: cert.into(),
+            key: key.into(),
+            trusted_ca: None,
+            crl: None,
+            allowed_common_names: Vec::new(),
+            allowed_hosts: Vec::new(),
+            peer_client: None,
+        }
     }
 
     /// Trusts the CAs in this file.
     #[must_use]
     pub fn trust(self, ca_bundle: impl Into<PathBuf>) -> Self {
         Self { trusted_ca: Some(ca_bundle.into()), ..self }
+    }
+
+    /// Rejects the certificates whose serial numbers are in this file of revocation lists, in PEM or DER. The lists'
+    /// issuers, signatures and dates are not checked. While the file is invalid, all certificates are rejected.
+    ///
+    /// ```
+    /// quorate::TlsFiles::new("tls/n1.pem", "tls/n1-key.pem").trust("tls/ca.pem").revoke("tls/ca.crl");
+    /// ```
+    #[must_use]
+    pub fn revoke(self, crl: impl Into<PathBuf>) -> Self {
+        Self { crl: Some(crl.into()), ..self }
     }
 }
 

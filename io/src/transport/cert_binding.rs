@@ -3,6 +3,9 @@
 //! A certificate belongs to a member if its CN or a SAN is the member's name, or if it covers the host of one of the
 //! member's peer addresses. Most certificates cover loopback, so that counts only if the CN names no other member.
 //!
+//! A certificate without hosts gets this far only in a cluster whose nodes dial with client certificates. Such nodes
+//! often share one, so it belongs to every member unless its CN names one.
+//!
 //! A node with an unknown id is not bound: it is joining, or joined while this node was down. But an uninitialized node
 //! may not use another member's name, because it could replace that member.
 
@@ -63,6 +66,9 @@ impl CertBindings {
             return true;
         }
         let is_other_member = self.all().any(|other| common_name == Some(&other.name));
+        if !credential.has_hosts() {
+            return !is_other_member;
+        }
         known.addrs.iter().any(|addr| credential.covers(addr) && !(is_other_member && credential.is_shared_host(addr)))
     }
 

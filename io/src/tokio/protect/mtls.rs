@@ -48,12 +48,11 @@ pub(super) async fn accept(tls: &PeerTls, socket: PeerSocket) -> io::Result<(Pee
         Ok(stream) => TlsStream::from(stream),
         Err((error, mut socket)) => {
             linger(&mut socket).await;
-            return Err(tls.explained(error));
+            return Err(tls.explained_inbound(error));
         }
     };
     let certificate = certificate_of(&stream)?;
-    // One CA often signs for both nodes and clients. Only a node's certificate is valid for a server.
-    if !certificate.for_servers || certificate.names.is_empty() {
+    if !tls.admits(&certificate) {
         let why = format!(
             "the certificate of the dialling end ({:?}) is a client's: that of a peer has the usages serverAuth and \
              clientAuth, and names its hosts",

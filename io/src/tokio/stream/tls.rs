@@ -80,6 +80,10 @@ impl PeerCredential for Certificate {
         host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
     }
 
+    fn has_hosts(&self) -> bool {
+        !self.names.is_empty()
+    }
+
     fn describe(&self) -> String {
         format!("{:?}, valid for {}", self.subject, self.listed_names())
     }

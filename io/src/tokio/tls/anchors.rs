@@ -291,7 +291,7 @@ fn path_error(error: webpki::Error) -> CertificateError {
     })
 }
 
-fn rejected(why: String) -> CertificateError {
+pub(super) fn rejected(why: String) -> CertificateError {
     CertificateError::Other(OtherError(Arc::new(TlsError(why))))
 }
 

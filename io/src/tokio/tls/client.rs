@@ -9,10 +9,12 @@ use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
 
+use super::allowed::AllowedNames;
 use super::certificate::host_of;
 use super::error::TlsError;
 use super::material::{CertUsage, TlsMaterial, provider};
 use super::reload::{TlsPaths, TlsReloader};
+use super::verifier::Verifier;
 
 /// Where Debian and Alpine, Red Hat, and SUSE keep the public CAs.
 const SYSTEM_BUNDLES: [&str; 3] =
@@ -31,8 +33,8 @@ impl ClientTls {
     pub fn load(trusted_ca: Option<&Path>, own: Option<(&Path, &Path)>, alpn: &[&[u8]]) -> Result<Self, TlsError> {
         let of_system = || SYSTEM_BUNDLES.into_iter().map(PathBuf::from).find(|path| path.exists());
         let own = own.map(|(cert, key)| (cert.to_owned(), key.to_owned()));
-        let paths =
-            TlsPaths { own, trusted_ca: trusted_ca.map(Path::to_owned).or_else(of_system), usage: CertUsage::Client };
+        let trusted_ca = trusted_ca.map(Path::to_owned).or_else(of_system);
+        let paths = TlsPaths { own, trusted_ca, crl: None, allowed: AllowedNames::default(), usage: CertUsage::Client };
         let alpn: Vec<_> = alpn.iter().map(|name| name.to_vec()).collect();
         TlsReloader::load(paths, move |material| config(material, &alpn)).map(Self)
     }
@@ -61,12 +63,12 @@ pub fn server_name(addr: &str) -> Result<ServerName<'static>, TlsError> {
 
 pub(super) fn config(material: &TlsMaterial, alpn: &[Vec<u8>]) -> Result<Arc<ClientConfig>, TlsError> {
     let no_ca = || TlsError("this system has no bundle of CAs: name the file of the CA to trust".to_owned());
-    let anchors = material.trust.clone().ok_or_else(no_ca)?;
+    let verifier = Verifier::new(material).ok_or_else(no_ca)?;
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| TlsError(error.to_string()))?
         .dangerous()
-        .with_custom_certificate_verifier(anchors);
+        .with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match &material.own {
         Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own.key.clone()))),
         None => builder.with_no_client_auth(),

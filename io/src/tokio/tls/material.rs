@@ -9,9 +9,11 @@ use rustls::pki_types::UnixTime;
 use rustls::sign::CertifiedKey;
 
 use super::algorithms::{self, SUPPORTED_KEYS};
+use super::allowed::AllowedNames;
 use super::anchors::{Anchors, CertChain, TlsRole};
 use super::certificate::Certificate;
 use super::error::TlsError;
+use super::revocation::{self, Revocations};
 use super::{explain, pem, profile};
 use crate::platform::security::TlsFiles;
 
@@ -27,16 +29,24 @@ pub struct TlsStatus {
 }
 
 /// Validates TLS files once: their format, that the key matches the certificate, the validity period, and that a
-/// trusted CA, if any is configured, signed the certificate.
+/// trusted CA, if any is configured, signed the certificate. This includes the revocation lists and a peer's client
+/// certificate.
 ///
 /// # Errors
 /// The first problem found.
 pub fn check(files: &TlsFiles) -> Result<Certificate, TlsError> {
-    let cert = pem::read_file(&files.cert)?;
-    let key = pem::read_file(&files.key)?;
-    let own = TlsIdentity::parse((&files.cert, &cert), (&files.key, &key), CertUsage::Any)?;
+    let own = TlsIdentity::read(&files.cert, &files.key, CertUsage::Any)?;
+    let peer_client = files.peer_client.as_ref().map(|(cert, key)| TlsIdentity::read(cert, key, CertUsage::Client));
+    let peer_client = peer_client.transpose()?;
     if let Some(path) = &files.trusted_ca {
-        own.verify(&Anchors::parse(path, &pem::read_file(path)?, provider())?)?;
+        let trust = Anchors::parse(path, &pem::read_file(path)?, provider())?;
+        own.verify(&trust)?;
+        if let Some(peer_client) = peer_client {
+            peer_client.verify(&trust)?;
+        }
+    }
+    if let Some(path) = &files.crl {
+        Revocations::parse(path, &revocation::read_file(path)?)?;
     }
     Ok(own.certificate)
 }
@@ -64,6 +74,10 @@ pub(super) struct TlsIdentity {
 }
 
 impl TlsIdentity {
+    fn read(cert: &Path, key: &Path, usage: CertUsage) -> Result<Self, TlsError> {
+        Self::parse((cert, &pem::read_file(cert)?), (key, &pem::read_file(key)?), usage)
+    }
+
     pub(super) fn parse(cert: (&Path, &[u8]), key: (&Path, &[u8]), usage: CertUsage) -> Result<Self, TlsError> {
         let (path, cert) = cert;
         let (key_path, key) = key;
@@ -96,15 +110,15 @@ impl TlsIdentity {
 
     /// Checks that an endpoint that trusts these CAs accepts the certificate.
     pub(super) fn verify(&self, trust: &Anchors) -> Result<(), TlsError> {
-        let role = if self.certificate.for_servers { TlsRole::Server } else { TlsRole::Client };
-        let leaf = &self.key.cert[0];
-        let intermediates = &self.key.cert[1..];
-        let Err(error) = trust.verify(CertChain { leaf, intermediates, role, now: UnixTime::now() }) else {
-            return Ok(());
-        };
+        let Err(error) = trust.verify(self.chain()) else { return Ok(()) };
         let why = explain::certificate_error(&error, Some(&trust.path));
         let is_untrusted = matches!(error, CertificateError::UnknownIssuer | CertificateError::BadSignature);
         Err(invalid(&self.path, if is_untrusted { format!("(issuer {}) {why}", self.certificate.issuer) } else { why }))
+    }
+
+    fn chain(&self) -> CertChain<'_> {
+        let role = if self.certificate.for_servers { TlsRole::Server } else { TlsRole::Client };
+        CertChain { leaf: &self.key.cert[0], intermediates: &self.key.cert[1..], role, now: UnixTime::now() }
     }
 }
 
@@ -117,4 +131,17 @@ fn invalid(path: &Path, why: String) -> TlsError {
 pub(super) struct TlsMaterial {
     pub(super) own: Option<TlsIdentity>,
     pub(super) trust: Option<Arc<Anchors>>,
+    pub(super) revocations: Option<Arc<Revocations>>,
+    pub(super) allowed: AllowedNames,
+}
+
+impl TlsMaterial {
+    /// Checks that a peer with the same CAs and revocation lists accepts the local certificate. The allowed names do
+    /// not count, because each node may list only the others.
+    pub(super) fn verify_own(&self) -> Result<(), TlsError> {
+        let (Some(own), Some(trust)) = (&self.own, &self.trust) else { return Ok(()) };
+        own.verify(trust)?;
+        let Some(revocations) = &self.revocations else { return Ok(()) };
+        revocations.check(own.chain()).map_err(|why| invalid(&own.path, why))
+    }
 }

@@ -4,6 +4,7 @@
 //! resumed: every connection presents a certificate, which is checked against the current CAs and time.
 
 mod algorithms;
+mod allowed;
 mod anchors;
 mod certificate;
 mod client;
@@ -16,6 +17,7 @@ mod pem;
 mod policy;
 mod profile;
 mod reload;
+mod revocation;
 mod server;
 mod verifier;
 

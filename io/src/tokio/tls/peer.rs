@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use rustls::{ClientConfig, ServerConfig};
 
+use super::allowed::AllowedNames;
 use super::certificate::Certificate;
 use super::error::TlsError;
 use super::material::CertUsage;
@@ -19,7 +20,11 @@ const ALPN: &[u8] = b"quorate-peer";
 
 /// A mutual TLS configuration that reloads when its files change. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct PeerTls(TlsReloader<PeerTlsConfigs>);
+pub(crate) struct PeerTls {
+    own: TlsReloader<PeerTlsConfigs>,
+    /// Set if the node dials with another certificate.
+    peer_client: Option<TlsReloader<PeerTlsConfigs>>,
+}
 
 #[derive(Clone)]
 struct PeerTlsConfigs {
@@ -28,44 +33,87 @@ struct PeerTlsConfigs {
 }
 
 impl PeerTls {
-    /// Reads the files, and checks that a peer with the same CAs accepts the certificate.
+    /// Reads the files, and checks that a peer with the same CAs and revocation lists accepts the certificates.
     pub(crate) fn load(files: &TlsFiles) -> Result<Self, TlsError> {
         if files.trusted_ca.is_none() {
             let why = "peers check each other's certificates: name the file of the CAs to trust";
             return Err(TlsError(why.to_owned()));
         }
-        let own = Some((files.cert.clone(), files.key.clone()));
-        let paths = TlsPaths { own, trusted_ca: files.trusted_ca.clone(), usage: CertUsage::Peer };
-        let reloader = TlsReloader::load(paths, |material| {
-            let alpn = [ALPN.to_vec()];
-            let accepting = server::config(material, ClientCerts::Required, &alpn, &TlsPolicy::default())?;
-            Ok(PeerTlsConfigs { server: accepting, client: client::config(material, &alpn)? })
-        })?;
-        let material = reloader.material();
-        if let (Some(own), Some(trust)) = (&material.own, &material.trust) {
-            own.verify(trust)?;
+        let Some(pair) = &files.peer_client else {
+            return Ok(Self { own: load(TlsPaths::of(files, CertUsage::Peer))?, peer_client: None });
+        };
+        let own = load(TlsPaths::of(files, CertUsage::Server))?;
+        let peer_client = load(TlsPaths { own: Some(pair.clone()), ..TlsPaths::of(files, CertUsage::Client) })?;
+        let tls = Self { own, peer_client: Some(peer_client) };
+        if tls.dials_as_client() && AllowedNames::of(files).allows_all() {
+            tracing::warn!(
+                "this node dials its peers with a client certificate, so it accepts every client certificate of their \
+                 CAs as a peer's: use those CAs only for peers, or allow only the peers' common names"
+            );
         }
-        Ok(Self(reloader))
+        Ok(tls)
     }
 
     pub(crate) fn server_config(&self) -> Arc<ServerConfig> {
-        self.0.get().server
+        self.own.get().server
     }
 
     pub(crate) fn client_config(&self) -> Arc<ClientConfig> {
-        self.0.get().client
+        self.dialling().get().client
     }
 
+    /// The certificate that a dialling peer sees.
     pub(crate) fn certificate(&self) -> Option<Certificate> {
-        self.0.loaded().certificate
+        self.own.loaded().certificate
     }
 
-    /// Converts a TLS error into a readable `PermissionDenied` error, and returns others unchanged.
+    /// Whether a peer may dial with this verified certificate.
+    ///
+    /// One CA often signs for both nodes and clients, and only a node's certificate is valid for a server. That tells
+    /// them apart, unless the nodes of this cluster dial with client certificates.
+    pub(crate) fn admits(&self, certificate: &Certificate) -> bool {
+        !is_clients(certificate) || self.dials_as_client()
+    }
+
+    /// Converts a TLS error of a dialled connection into a readable `PermissionDenied` error, and returns others
+    /// unchanged.
     pub(crate) fn explained(&self, error: io::Error) -> io::Error {
-        if error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>()) {
-            io::Error::new(io::ErrorKind::PermissionDenied, self.0.explain(&error))
-        } else {
-            error
-        }
+        explained(self.dialling(), error)
+    }
+
+    /// The same for the handshake of an accepted connection.
+    pub(crate) fn explained_inbound(&self, error: io::Error) -> io::Error {
+        explained(&self.own, error)
+    }
+
+    fn dialling(&self) -> &TlsReloader<PeerTlsConfigs> {
+        self.peer_client.as_ref().unwrap_or(&self.own)
+    }
+
+    fn dials_as_client(&self) -> bool {
+        let Some(peer_client) = &self.peer_client else { return false };
+        peer_client.material().own.as_ref().is_some_and(|own| is_clients(&own.certificate))
+    }
+}
+
+fn load(paths: TlsPaths) -> Result<TlsReloader<PeerTlsConfigs>, TlsError> {
+    let reloader = TlsReloader::load(paths, |material| {
+        let alpn = [ALPN.to_vec()];
+        let accepting = server::config(material, ClientCerts::Required, &alpn, &TlsPolicy::default())?;
+        Ok(PeerTlsConfigs { server: accepting, client: client::config(material, &alpn)? })
+    })?;
+    reloader.material().verify_own()?;
+    Ok(reloader)
+}
+
+fn is_clients(certificate: &Certificate) -> bool {
+    !certificate.for_servers || certificate.names.is_empty()
+}
+
+fn explained(reloader: &TlsReloader<PeerTlsConfigs>, error: io::Error) -> io::Error {
+    if error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>()) {
+        io::Error::new(io::ErrorKind::PermissionDenied, reloader.explain(&error))
+    } else {
+        error
     }
 }

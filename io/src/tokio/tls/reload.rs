@@ -1,8 +1,9 @@
-//! Hot reload of certificates, keys and CA bundles.
+//! Hot reload of certificates, keys, CA bundles and revocation lists.
 //!
 //! A thread polls the paths and compares the bytes, which detects in-place writes, renames, and symlink swaps as in
 //! Kubernetes. A change is loaded once two reads agree, because a half-written bundle may be valid. The key pair and
-//! the CAs are loaded independently, so an invalid pair does not keep an old CA trusted.
+//! the CAs are loaded independently, so an invalid pair does not keep an old CA trusted. An invalid file leaves
+//! its last valid content in use, except for the revocation lists: then all certificates are rejected.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -13,12 +14,15 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use super::allowed::AllowedNames;
 use super::anchors::Anchors;
 use super::certificate::{date, now};
 use super::error::TlsError;
 use super::explain;
 use super::material::{CertUsage, TlsIdentity, TlsMaterial, TlsStatus, provider};
 use super::pem::read_file;
+use super::revocation::{self, Revocations};
+use crate::platform::security::TlsFiles;
 use crate::sync::lock;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
@@ -27,12 +31,14 @@ const DAY_SECONDS: i64 = 24 * 60 * 60;
 /// end.
 const NOTICE_SECONDS_MAX: i64 = 30 * DAY_SECONDS;
 
-/// The TLS files of one endpoint.
+/// The TLS files of one endpoint, and how it uses them.
 #[derive(Debug)]
 pub(super) struct TlsPaths {
     /// Certificate and key.
     pub(super) own: Option<(PathBuf, PathBuf)>,
     pub(super) trusted_ca: Option<PathBuf>,
+    pub(super) crl: Option<PathBuf>,
+    pub(super) allowed: AllowedNames,
     pub(super) usage: CertUsage,
 }
 
@@ -66,13 +72,25 @@ type FileBytes = Result<Vec<u8>, TlsError>;
 struct TlsContents {
     own: Option<(FileBytes, FileBytes)>,
     trusted_ca: Option<FileBytes>,
+    crl: Option<Result<Arc<Vec<u8>>, TlsError>>,
 }
 
 impl TlsPaths {
+    pub(super) fn of(files: &TlsFiles, usage: CertUsage) -> Self {
+        Self {
+            own: Some((files.cert.clone(), files.key.clone())),
+            trusted_ca: files.trusted_ca.clone(),
+            crl: files.crl.clone(),
+            allowed: AllowedNames::of(files),
+            usage,
+        }
+    }
+
     fn read(&self) -> TlsContents {
         TlsContents {
             own: self.own.as_ref().map(|(cert, key)| (read_file(cert), read_file(key))),
             trusted_ca: self.trusted_ca.as_deref().map(read_file),
+            crl: self.crl.as_deref().map(revocation::read_file),
         }
     }
 
@@ -87,6 +105,11 @@ impl TlsPaths {
         let (Some(path), Some(bytes)) = (&self.trusted_ca, contents.trusted_ca.clone()) else { return Ok(None) };
         Ok(Some(Arc::new(Anchors::parse(path, &bytes?, provider())?)))
     }
+
+    fn revocations(&self, contents: &TlsContents) -> Result<Option<Arc<Revocations>>, TlsError> {
+        let (Some(path), Some(bytes)) = (&self.crl, contents.crl.clone()) else { return Ok(None) };
+        Ok(Some(Arc::new(Revocations::parse(path, &bytes?)?)))
+    }
 }
 
 impl<T: Clone + Send + 'static> TlsReloader<T> {
@@ -95,7 +118,12 @@ impl<T: Clone + Send + 'static> TlsReloader<T> {
         build: impl Fn(&TlsMaterial) -> Result<T, TlsError> + Send + Sync + 'static,
     ) -> Result<Self, TlsError> {
         let contents = paths.read();
-        let material = Arc::new(TlsMaterial { own: paths.own(&contents)?, trust: paths.trust(&contents)? });
+        let material = Arc::new(TlsMaterial {
+            own: paths.own(&contents)?,
+            trust: paths.trust(&contents)?,
+            revocations: paths.revocations(&contents)?,
+            allowed: paths.allowed.clone(),
+        });
         let current = Mutex::new(CurrentTls { built: build(&material)?, material, problem: None });
         let shared = Arc::new(ReloaderState { paths, build: Box::new(build), active: Mutex::new(contents), current });
         let (used, unused) = mpsc::channel();
@@ -171,6 +199,11 @@ impl<T> ReloaderState<T> {
                 Err(error) => problem = Some(error),
             }
         }
+        if found.crl != active.crl {
+            let unknown = |error| Some(Arc::new(Revocations::Unknown(error)));
+            material.revocations = self.paths.revocations(&found).unwrap_or_else(unknown);
+            next.crl = found.crl.clone();
+        }
         if found.trusted_ca != active.trusted_ca {
             match self.paths.trust(&found) {
                 Ok(trust) => {
@@ -180,11 +213,15 @@ impl<T> ReloaderState<T> {
                 Err(error) => problem = Some(error),
             }
         }
+        let invalid_crl = match material.revocations.as_deref() {
+            Some(Revocations::Unknown(error)) => Some(error.clone()),
+            _ => None,
+        };
         let is_changed = next != *active;
         if is_changed {
             match (self.build)(&material) {
                 Ok(built) => {
-                    self.log_change(&material, next.own != active.own, next.trusted_ca != active.trusted_ca);
+                    self.log_change(&material, active, &next);
                     *active = next;
                     let mut current = lock(&self.current);
                     current.material = Arc::new(material);
@@ -193,25 +230,35 @@ impl<T> ReloaderState<T> {
                 Err(error) => problem = Some(error),
             }
         }
-        let before = std::mem::replace(&mut lock(&self.current).problem, problem.clone());
-        let Some(problem) = problem else { return Ok(is_changed) };
+        let reported = problem.clone().or(invalid_crl.clone());
+        let before = std::mem::replace(&mut lock(&self.current).problem, reported);
+        let Some(problem) = problem else { return invalid_crl.map_or(Ok(is_changed), Err) };
         if before.as_ref() != Some(&problem) {
             tracing::warn!("a changed TLS file was not loaded; the last valid one stays in use: {problem}");
         }
         Err(problem)
     }
 
-    fn log_change(&self, material: &TlsMaterial, is_own_new: bool, is_trust_new: bool) {
-        if let Some(own) = material.own.as_ref().filter(|_| is_own_new) {
+    fn log_change(&self, material: &TlsMaterial, old: &TlsContents, new: &TlsContents) {
+        if let Some(own) = material.own.as_ref().filter(|_| new.own != old.own) {
             let until = date(own.certificate.not_after);
             tracing::info!("uses the new certificate in {}, valid until {until}", own.path.display());
         }
-        if let Some(trust) = material.trust.as_ref().filter(|_| is_trust_new) {
+        if let Some(trust) = material.trust.as_ref().filter(|_| new.trusted_ca != old.trusted_ca) {
             let count = trust.certificates().len();
             tracing::info!(count, "trusts the CAs that are now in {}", trust.path.display());
         }
-        if let (CertUsage::Peer, Some(own), Some(trust)) = (self.paths.usage, &material.own, &material.trust)
-            && let Err(error) = own.verify(trust)
+        match material.revocations.as_deref().filter(|_| new.crl != old.crl) {
+            Some(Revocations::Listed { path, serials }) => {
+                tracing::info!(count = serials.len(), "rejects the certificates that {} now revokes", path.display());
+            }
+            Some(Revocations::Unknown(error)) => {
+                tracing::error!("all certificates are rejected until the revocation list is valid again: {error}");
+            }
+            None => {}
+        }
+        if matches!(self.paths.usage, CertUsage::Peer)
+            && let Err(error) = material.verify_own()
         {
             tracing::warn!("peers with the same CAs will reject this node: {error}");
         }

@@ -11,7 +11,7 @@ use super::error::TlsError;
 use super::material::{CertUsage, TlsMaterial, TlsStatus};
 use super::policy::TlsPolicy;
 use super::reload::{TlsPaths, TlsReloader};
-use super::verifier::ClientVerifier;
+use super::verifier::Verifier;
 use crate::platform::security::TlsFiles;
 
 /// Whether a listener requests client certificates.
@@ -48,8 +48,7 @@ impl ServerTls {
         alpn: &[&[u8]],
         policy: TlsPolicy,
     ) -> Result<Self, TlsError> {
-        let own = Some((files.cert.clone(), files.key.clone()));
-        let paths = TlsPaths { own, trusted_ca: files.trusted_ca.clone(), usage: CertUsage::Server };
+        let paths = TlsPaths::of(files, CertUsage::Server);
         let alpn: Vec<_> = alpn.iter().map(|name| name.to_vec()).collect();
         TlsReloader::load(paths, move |material| config(material, clients, &alpn, &policy)).map(Self)
     }
@@ -85,10 +84,11 @@ pub(super) fn config(
     policy: &TlsPolicy,
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let own = material.own.as_ref().ok_or_else(|| TlsError("a server needs a certificate".to_owned()))?;
-    let is_required = clients == ClientCerts::Required;
-    let verifier = match (clients, material.trust.clone()) {
-        (ClientCerts::None, _) => WebPkiClientVerifier::no_client_auth(),
-        (_, Some(anchors)) => Arc::new(ClientVerifier { anchors, is_required }),
+    let is_restricted = material.revocations.is_some() || !material.allowed.allows_all();
+    let verifier = match (clients, Verifier::new(material)) {
+        (ClientCerts::None, _) if !is_restricted => WebPkiClientVerifier::no_client_auth(),
+        (ClientCerts::Required, Some(verifier)) => Arc::new(verifier),
+        (_, Some(verifier)) => Arc::new(verifier.optional()),
         (_, None) => {
             let why = "certificates of clients cannot be checked without a file of trusted CAs: name one";
             return Err(TlsError(why.to_owned()));

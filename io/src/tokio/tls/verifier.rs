@@ -1,4 +1,4 @@
-//! The certificate verifiers that rustls calls during a handshake.
+//! The certificate verifier that rustls calls during a handshake.
 
 use std::sync::Arc;
 
@@ -8,20 +8,53 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-use super::anchors::{Anchors, CertChain, TlsRole};
+use super::allowed::AllowedNames;
+use super::anchors::{Anchors, CertChain, TlsRole, rejected};
+use super::certificate::Certificate;
 use super::leaf::NormalizedLeaf;
+use super::material::TlsMaterial;
+use super::revocation::Revocations;
 
 type Signature = DigitallySignedStruct;
 type SignatureResult = Result<HandshakeSignatureValid, Error>;
 
-/// The verifier of client certificates. [`Anchors`] itself verifies those of servers.
+/// Verifies the certificate of the other endpoint, in either role.
 #[derive(Debug)]
-pub(super) struct ClientVerifier {
-    pub(super) anchors: Arc<Anchors>,
-    pub(super) is_required: bool,
+pub(super) struct Verifier {
+    anchors: Arc<Anchors>,
+    revocations: Option<Arc<Revocations>>,
+    allowed: AllowedNames,
+    /// Whether a client may present no certificate.
+    is_optional: bool,
 }
 
-impl ServerCertVerifier for Anchors {
+impl Verifier {
+    /// `None` without trusted CAs.
+    pub(super) fn new(material: &TlsMaterial) -> Option<Self> {
+        Some(Self {
+            anchors: material.trust.clone()?,
+            revocations: material.revocations.clone(),
+            allowed: material.allowed.clone(),
+            is_optional: false,
+        })
+    }
+
+    /// Admits clients without a certificate, unless only certain names are allowed.
+    pub(super) fn optional(self) -> Self {
+        Self { is_optional: self.allowed.allows_all(), ..self }
+    }
+
+    fn verify(&self, chain: CertChain<'_>) -> Result<Certificate, CertificateError> {
+        let certificate = self.anchors.verify(chain)?;
+        if let Some(revocations) = &self.revocations {
+            revocations.check(chain).map_err(rejected)?;
+        }
+        self.allowed.check(&certificate).map_err(rejected)?;
+        Ok(certificate)
+    }
+}
+
+impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
@@ -42,21 +75,21 @@ impl ServerCertVerifier for Anchors {
     }
 
     fn verify_tls12_signature(&self, message: &[u8], leaf: &CertificateDer<'_>, signed: &Signature) -> SignatureResult {
-        verify_tls12_signature(message, &normalized(leaf)?, signed, &self.algorithms)
+        verify_tls12_signature(message, &normalized(leaf)?, signed, &self.anchors.algorithms)
     }
 
     fn verify_tls13_signature(&self, message: &[u8], leaf: &CertificateDer<'_>, signed: &Signature) -> SignatureResult {
-        verify_tls13_signature(message, &normalized(leaf)?, signed, &self.algorithms)
+        verify_tls13_signature(message, &normalized(leaf)?, signed, &self.anchors.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        self.anchors.algorithms.supported_schemes()
     }
 }
 
-impl ClientCertVerifier for ClientVerifier {
+impl ClientCertVerifier for Verifier {
     fn client_auth_mandatory(&self) -> bool {
-        self.is_required
+        !self.is_optional
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
@@ -69,20 +102,20 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.anchors.verify(CertChain { leaf, intermediates, role: TlsRole::Client, now })?;
+        self.verify(CertChain { leaf, intermediates, role: TlsRole::Client, now })?;
         Ok(ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(&self, message: &[u8], leaf: &CertificateDer<'_>, signed: &Signature) -> SignatureResult {
-        self.anchors.verify_tls12_signature(message, leaf, signed)
+        ServerCertVerifier::verify_tls12_signature(self, message, leaf, signed)
     }
 
     fn verify_tls13_signature(&self, message: &[u8], leaf: &CertificateDer<'_>, signed: &Signature) -> SignatureResult {
-        self.anchors.verify_tls13_signature(message, leaf, signed)
+        ServerCertVerifier::verify_tls13_signature(self, message, leaf, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.anchors.supported_verify_schemes()
+        self.anchors.algorithms.supported_schemes()
     }
 }
 

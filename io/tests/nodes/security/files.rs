@@ -135,7 +135,7 @@ fn a_byte_order_mark_is_not_part_of_a_peer_token() {
 }
 
 /// The server's and the client's result of one handshake.
-async fn handshake(server: &ServerTls, client: &ClientTls, host: &str) -> (Result<(), String>, Result<(), String>) {
+pub async fn handshake(server: &ServerTls, client: &ClientTls, host: &str) -> (Result<(), String>, Result<(), String>) {
     let (near, far) = tokio::io::duplex(1 << 16);
     let accepted = TlsAcceptor::from(server.config()).accept(far);
     let (accepted, dialled) =

@@ -6,6 +6,7 @@ mod changes;
 mod files;
 mod mismatches;
 mod pki;
+mod restrictions;
 
 use std::time::Duration;
 

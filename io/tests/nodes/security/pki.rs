@@ -7,10 +7,14 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use quorate::TlsFiles;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SigningKey};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertificateRevocationList, CertificateRevocationListParams, CertifiedIssuer,
+    DnType, IsCa, KeyIdMethod, KeyPair, RevokedCertParams, SigningKey, date_time_ymd,
+};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use x509_parser::asn1_rs::{Any, FromDer};
+use x509_parser::certificate::X509Certificate;
 
 pub struct Ca {
     issuer: CertifiedIssuer<'static, KeyPair>,
@@ -80,6 +84,29 @@ impl Ca {
         TlsFiles::new(path("crt"), path("key")).trust(&self.path)
     }
 
+    /// A revocation list for the first certificate of each of these files. It expired long ago.
+    pub fn revocation_list(&self, certificates: &[&Path]) -> CertificateRevocationList {
+        let entry = |path: &&Path| {
+            let der = CertificateDer::from_pem_file(path).unwrap();
+            let (_, certificate) = X509Certificate::from_der(&der).unwrap();
+            RevokedCertParams {
+                serial_number: certificate.raw_serial().to_vec().into(),
+                revocation_time: date_time_ymd(2001, 1, 1),
+                reason_code: None,
+                invalidity_date: None,
+            }
+        };
+        let params = CertificateRevocationListParams {
+            this_update: date_time_ymd(2001, 1, 1),
+            next_update: date_time_ymd(2002, 1, 1),
+            crl_number: 1.into(),
+            issuing_distribution_point: None,
+            revoked_certs: certificates.iter().map(entry).collect(),
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        params.signed_by(&self.issuer).unwrap()
+    }
+
     /// Changes the encoded fields of a certificate in ways that rcgen cannot, and signs it with this CA's key.
     pub fn sign_again(&self, files: TlsFiles, change: impl FnOnce(&mut Vec<Vec<u8>>)) -> TlsFiles {
         let mut parts = children(&CertificateDer::from_pem_file(&files.cert).unwrap());
@@ -95,6 +122,15 @@ impl Ca {
 /// For [`Ca::sign_again`]: removes the version and the extensions.
 pub fn to_version_1(fields: &mut Vec<Vec<u8>>) {
     fields.retain(|field| !matches!(field[0], 0xa0 | 0xa3));
+}
+
+/// A revocation list of version 1, which has neither a version nor extensions. Its signature is no longer valid.
+pub fn list_of_version_1(der: &[u8]) -> Vec<u8> {
+    let mut parts = children(der);
+    let mut fields = children(&parts[0]);
+    fields.retain(|field| !matches!(field[0], 0x02 | 0xa0));
+    parts[0] = encode(SEQUENCE, &fields.concat());
+    encode(SEQUENCE, &parts.concat())
 }
 
 /// Replaces an existing file.

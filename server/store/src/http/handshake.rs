@@ -47,8 +47,6 @@ const REASONS_MAX: usize = 10;
 #[derive(Clone, Debug)]
 pub(crate) struct AcceptorTls {
     pub(crate) files: ServerTls,
-    /// If not empty, a client's certificate must be valid for one of these hosts.
-    pub(crate) allowed_hosts: Arc<[String]>,
     /// Whether the common name of a client's certificate is its user.
     pub(crate) cn_is_user: bool,
 }
@@ -153,14 +151,10 @@ impl HandshakeLimiter {
 }
 
 impl AcceptorTls {
-    /// The user that the client's certificate names. The error says why the client is not allowed.
+    /// The user that the client's certificate names.
     fn client_name(&self, stream: &TlsStream<TcpStream>) -> Result<Option<Arc<str>>, String> {
         let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let presented = presented.map(|der| Certificate::parse(der)).transpose().map_err(|error| error.to_string())?;
-        let is_for = |host: &String| presented.as_ref().is_some_and(|certificate| certificate.is_valid_for(host));
-        if !self.allowed_hosts.is_empty() && !self.allowed_hosts.iter().any(is_for) {
-            return Err("its certificate is for no host of --client-cert-allowed-hostname".to_owned());
-        }
         Ok(presented.and_then(|certificate| certificate.common_name).filter(|_| self.cn_is_user).map(Arc::from))
     }
 }

@@ -9,7 +9,10 @@ use crate::service::CertValidity;
 pub(super) fn of_peers(files: TlsFiles) -> CertSource {
     Box::new(move || {
         let read = |path| Certificate::read(path).unwrap_or_default();
-        let certificate = read(&files.cert).into_iter().next();
+        let peer_client = files.peer_client.as_ref().and_then(|(cert, _)| read(cert.as_path()).into_iter().next());
+        // Of a node's two certificates, the one that expires first needs attention.
+        let own = read(&files.cert).into_iter().take(1).chain(peer_client);
+        let certificate = own.min_by_key(|certificate| certificate.not_after);
         let trusted = files.trusted_ca.as_deref().map(read).unwrap_or_default();
         let problem = tls::check(&files).err().map(|error| error.to_string());
         validities("peer", TlsStatus { certificate, trusted, problem })

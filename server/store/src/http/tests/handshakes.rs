@@ -28,7 +28,7 @@ impl Fixture {
         Self {
             handshakes: HandshakeLimiter::new(),
             per_ip: IpState::default(),
-            server: AcceptorTls { files, allowed_hosts: Arc::default(), cn_is_user: false },
+            server: AcceptorTls { files, cn_is_user: false },
             client,
             listener: TcpListener::bind("127.0.0.1:0").await.expect("a port"),
         }

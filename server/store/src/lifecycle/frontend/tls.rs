@@ -15,7 +15,8 @@ const ALPN: [&[u8]; 2] = [b"h2", b"http/1.1"];
 /// `None` if the node has no certificate for clients.
 pub(super) fn load(settings: &Settings) -> Result<Option<AcceptorTls>, StartError> {
     let Some(tls) = &settings.tls else { return Ok(None) };
-    let files = if tls.is_self_signed { beside_etcds(&tls.files) } else { tls.files.clone() };
+    let mut files = if tls.is_self_signed { beside_etcds(&tls.files) } else { tls.files.clone() };
+    files.allowed_hosts.extend_from_slice(&tls.allowed_hosts);
     if tls.is_self_signed && !files.cert.exists() {
         self_sign(&files, &settings.own_hosts).map_err(|error| {
             let file = files.cert.display();
@@ -24,7 +25,7 @@ pub(super) fn load(settings: &Settings) -> Result<Option<AcceptorTls>, StartErro
     }
     let files = ServerTls::load_with(&files, tls.certificates, &ALPN, tls.policy.clone());
     let files = files.map_err(|error| StartError::Config(format!("TLS for clients: {error}")))?;
-    Ok(Some(AcceptorTls { files, allowed_hosts: tls.allowed_hosts.as_slice().into(), cn_is_user: tls.cn_is_user }))
+    Ok(Some(AcceptorTls { files, cn_is_user: tls.cn_is_user }))
 }
 
 /// The files for `--auto-tls`. Those that etcd has generated have a P-521 key, which is not supported. They are kept
