@@ -306,5 +306,60 @@ def tools():
             case(f"kubeadm: {algorithm} {name}", make, roles=roles, user=user)
 
 
-for group in [key_types, key_encodings, signatures, versions, leaves, subjects, chains, certificates_of_cas, tools]:
+def revocation_lists():
+    def crl_case(name, make, says=None, roles=(*CLIENT, "peer")):
+        """`make` gets the root CA, an intermediate CA and a leaf below both, and returns the list."""
+        def files(pki):
+            root = pki.ca()
+            ca = pki.intermediate(root)
+            leaf = pki.leaf(issuer=ca)
+            crl = make(pki, root, ca, leaf)
+            return leaf._replace(client_flags=[f"--client-crl-file={crl}"], peer_flags=[f"--peer-crl-file={crl}"])
+        case(f"CRL: {name}", files, NONE if says else None, says=says or (), roles=list(roles))
+
+    der = lambda pki, crl: pki.file(pki.run("openssl", "crl", "-in", crl, "-outform", "der"))
+    expired = "-crl_lastupdate 20010101000000Z -crl_nextupdate 20020101000000Z"
+    formats = {
+        "PEM": lambda pki, ca, revoked: pki.crl(ca, revoked),
+        "DER": lambda pki, ca, revoked: der(pki, pki.crl(ca, revoked)),
+        "version 1": lambda pki, ca, revoked: pki.crl(ca, revoked, version=1),
+        "expired": lambda pki, ca, revoked: pki.crl(ca, revoked, options=expired),
+        "of another CA": lambda pki, _ca, revoked: pki.crl(pki.ca(name="other"), revoked),
+    }
+    for name, make in formats.items():
+        another = lambda pki, _root, ca, _leaf, make=make: make(pki, ca, [pki.leaf(issuer=ca).cert])
+        crl_case(f"{name}, revokes another", another)
+        itself = lambda pki, _root, ca, leaf, make=make: make(pki, ca, [leaf.cert])
+        crl_case(f"{name}, revokes it", itself, "is revoked")
+    crl_case("without entries", lambda pki, _root, ca, _leaf: pki.crl(ca, []))
+    crl_case("version 1 without entries", lambda pki, _root, ca, _leaf: pki.crl(ca, [], version=1))
+    crl_case("revokes the intermediate CA", lambda pki, root, ca, _leaf: pki.crl(root, [ca.cert]), "is revoked")
+    crl_case("empty file", lambda pki, *_: pki.file(), "is not a certificate revocation list", CLIENT)
+    crl_case("missing file", lambda pki, *_: pki.folder / "missing", "cannot be read", CLIENT)
+
+
+def allowed_names():
+    says = ["is not allowed", "it rejected the certificate"]
+    for names, is_allowed in [("app", True), ("other,app", True), ("other, app", False), ("App", False)]:
+        make = lambda pki, names=names: pki.leaf()._replace(peer_flags=[f"--peer-cert-allowed-cn={names}"])
+        case(f"allowed CN: {names}", make, None if is_allowed else NONE, says=says, roles=["peer"])
+    for hosts, is_allowed in [("LOCALHOST", True), ("other,127.0.0.1", True), ("app", False)]:
+        flags = {f"{side}_flags": [f"--{side}-cert-allowed-hostname={hosts}"] for side in ["client", "peer"]}
+        make = lambda pki, flags=flags: pki.leaf()._replace(**flags)
+        case(f"allowed host: {hosts}", make, None if is_allowed else NONE, says=says, roles=["client", "peer"])
+
+
+def peer_client_certificates():
+    def make(pki, extensions):
+        ca = pki.ca()
+        client = pki.leaf(issuer=ca, extensions=["extendedKeyUsage=clientAuth", *extensions], subject="/CN=dialler")
+        flags = [f"--peer-client-cert-file={client.cert}", f"--peer-client-key-file={client.key}"]
+        return pki.leaf(issuer=ca, extensions=[HOSTS, "extendedKeyUsage=serverAuth"])._replace(peer_flags=flags)
+
+    case("peer client certificate with hosts", lambda pki: make(pki, [HOSTS]), roles=["peer"])
+    case("peer client certificate without hosts", lambda pki: make(pki, []), roles=["peer"])
+
+
+for group in [key_types, key_encodings, signatures, versions, leaves, subjects, chains, certificates_of_cas, tools,
+              revocation_lists, allowed_names, peer_client_certificates]:
     group()

@@ -22,6 +22,9 @@ class Files(NamedTuple):
     key: Path
     # The root of its chain, unless the case says otherwise.
     trusted: Path
+    # Further flags of a node that verifies the certificate, as a client's and as a peer's.
+    client_flags: tuple = ()
+    peer_flags: tuple = ()
 
 
 class Pki:
@@ -99,6 +102,15 @@ class Pki:
     def leaf(self, key="P-256", extensions=NODE, issuer=None, subject="/CN=app", **more):
         key = key if isinstance(key, Path) else self.key(key, "leaf")
         return self.issue(subject, key, extensions, issuer or self.ca(), **more)
+
+    def crl(self, issuer, revoked, version=2, options=""):
+        """A list in PEM that revokes the first certificate in each of the files `revoked`."""
+        numbered = f"crlnumber={self.file(b'01')}\n" if version == 2 else ""
+        config = self.file(f"[ca]\ndefault_ca=it\n[it]\ndatabase={self.file()}\ndefault_md=sha256\n{numbered}".encode())
+        command = ["openssl", "ca", "-config", config, "-cert", issuer.cert, "-keyfile", issuer.key]
+        for cert in revoked:
+            self.run(*command, "-revoke", cert)
+        return self.file(self.run(*command, "-gencrl", "-crldays", 2, *options.split()))
 
     # ---- cfssl
 

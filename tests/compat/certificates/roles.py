@@ -17,7 +17,7 @@ DEADLINE_SECONDS = 120
 READY = "ready to serve client"
 # The log line for a failed handshake, in etcd and in Quorate.
 CLIENT_REJECTED = "rejected connection|the TLS handshake of a client has failed"
-PEER_REJECTED = "rejected connection.*tls: |rejected a connection to the peer address"
+PEER_REJECTED = "rejected connection.*(tls: |revoked)|rejected a connection to the peer address"
 NODE_NUMBERS = itertools.count(1)
 
 
@@ -83,10 +83,10 @@ def etcdctl(node, words, own=None):
 
 
 @contextlib.contextmanager
-def listener(system, folder, trusted):
+def listener(system, folder, trusted, *more_flags):
     node, own = TlsNode(system, folder, "https"), system.admin
     flags = [f"--cert-file={own.cert}", f"--key-file={own.key}", f"--trusted-ca-file={trusted}", "--client-cert-auth"]
-    with node.running(*flags):
+    with node.running(*flags, *more_flags):
         yield node
 
 
@@ -95,7 +95,7 @@ def as_client(version):
     def role(system, files, folder, _case):
         context = lenient_context(ssl.PROTOCOL_TLS_CLIENT, files)
         context.minimum_version = context.maximum_version = version
-        with listener(system, folder, files.trusted) as node:
+        with listener(system, folder, files.trusted, *files.client_flags) as node:
             if node.starts():
                 if responds(node, context):
                     return Verdict(True)
@@ -127,7 +127,7 @@ def as_peer(system, files, folder, _case):
     """Two nodes commit a write. Both have the certificate, because etcd needs only one direction to work."""
     nodes = as_cluster(TlsNode(system, folder, "http", "https") for _ in range(2))
     flags = [f"--peer-cert-file={files.cert}", f"--peer-key-file={files.key}",
-             f"--peer-trusted-ca-file={files.trusted}", "--peer-client-cert-auth"]
+             f"--peer-trusted-ca-file={files.trusted}", "--peer-client-cert-auth", *files.peer_flags]
     logs = lambda: nodes[0].log() + nodes[1].log()
     has_failed = lambda: any(node.process.has_ended() for node in nodes) or re.search(PEER_REJECTED, logs())
     has_written = lambda: READY in nodes[0].log() and etcdctl(nodes[0], ["put", "k", "v"]).accepted

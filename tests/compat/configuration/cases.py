@@ -315,6 +315,12 @@ CASES = [
     flags("certificate without https", f"{CERT} --trusted-ca-file tls/ca.pem --client-cert-auth"),
     flags("checks without a certificate", "--client-cert-auth --peer-client-cert-auth --trusted-ca-file tls/ca.pem "
           "--peer-trusted-ca-file tls/ca.pem"),
+    flags("revocation lists and names without a certificate",
+          "--client-crl-file none.crl --peer-crl-file none.crl --peer-cert-allowed-cn node"),
+    flags("allowed names and hosts of peers together",
+          "--listen-peer-urls https://127.0.0.1:2380 --peer-cert-file tls/node.pem --peer-key-file tls/node-key.pem "
+          "--peer-trusted-ca-file tls/ca.pem --peer-cert-allowed-cn node --peer-cert-allowed-hostname localhost",
+          **REFUSED),
     flags("peer-auto-tls", "--peer-auto-tls"),
     # ---- Tokens
     flags("simple tokens", "--auth-token simple --auth-token-ttl 1", **TOKEN),

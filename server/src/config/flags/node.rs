@@ -25,7 +25,7 @@ use crate::config::{
 /// The values of `--dialect`. All except etcd have their own routes, and are a [`Dialect`](crate::dialect::Dialect).
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum DialectName {
-    /// etcd 3.4 to 3.6: its flags, variables and configuration file
+    /// etcd 3.4 to 3.7: its flags, variables and configuration file
     Etcd,
     /// raft-starter: settings as variables, `/key` with any JSON
     Raftstarter,

@@ -33,6 +33,10 @@ pub(crate) struct SecurityArgs {
     #[arg(long, env = "QUORATE_CLIENT_CERT_AUTH")]
     pub(crate) client_cert_auth: bool,
 
+    /// Revocation lists (PEM or DER) for client certificates
+    #[arg(long, env = "QUORATE_CLIENT_CRL_FILE", value_name = "FILE")]
+    pub(crate) client_crl_file: Option<PathBuf>,
+
     /// Certificate for peer connections. Enables mutual TLS between peers
     #[arg(long, env = "QUORATE_PEER_CERT_FILE", value_name = "FILE")]
     pub(crate) peer_cert_file: Option<PathBuf>,
@@ -44,6 +48,10 @@ pub(crate) struct SecurityArgs {
     /// CAs that verify peer certificates
     #[arg(long, env = "QUORATE_PEER_TRUSTED_CA_FILE", value_name = "FILE")]
     pub(crate) peer_trusted_ca_file: Option<PathBuf>,
+
+    /// Revocation lists (PEM or DER) for peer certificates
+    #[arg(long, env = "QUORATE_PEER_CRL_FILE", value_name = "FILE")]
+    pub(crate) peer_crl_file: Option<PathBuf>,
 
     /// To enable TLS or a token in a running cluster, restart all nodes with `accept`, then `prefer`, then `require`
     /// [default: require]
@@ -74,8 +82,8 @@ impl SecurityArgs {
                 (None, None) => Ok(None),
             }
         };
-        let clients = files("", self.cert_file, self.key_file, self.trusted_ca_file)?;
-        let peer_tls = files("peer-", self.peer_cert_file, self.peer_key_file, self.peer_trusted_ca_file)?;
+        let mut clients = files("", self.cert_file, self.key_file, self.trusted_ca_file)?;
+        let mut peer_tls = files("peer-", self.peer_cert_file, self.peer_key_file, self.peer_trusted_ca_file)?;
         let has_ca = clients.as_ref().is_some_and(|files| files.trusted_ca.is_some());
         let certificates = match (has_ca, self.client_cert_auth) {
             (true, true) => ClientCerts::Required,
@@ -85,6 +93,14 @@ impl SecurityArgs {
         };
         if peer_tls.as_ref().is_some_and(|files| files.trusted_ca.is_none()) {
             return Err(needs("--peer-cert-file", "--peer-trusted-ca-file, since peers check each other"));
+        }
+        if let Some(crl) = self.client_crl_file {
+            let files = clients.as_mut().filter(|_| has_ca);
+            files.ok_or_else(|| needs("--client-crl-file", "--cert-file and --trusted-ca-file"))?.crl = Some(crl);
+        }
+        if let Some(crl) = self.peer_crl_file {
+            let files = peer_tls.as_mut();
+            files.ok_or_else(|| needs("--peer-crl-file", "--peer-cert-file or --tls-dir"))?.crl = Some(crl);
         }
         let peer_token = self.peer_token_file.map(PeerToken::from_file).transpose();
         let peer_token = peer_token.map_err(|why| ConfigError::Usage(format!("--peer-token-file: {why}")))?;
@@ -182,6 +198,13 @@ mod tests {
     }
 
     #[test]
+    fn clients_and_peers_have_their_own_revocation_lists() {
+        let security = parse("--tls-dir d --client-crl-file c --peer-crl-file p").expect("valid").security;
+        assert_eq!(security.clients.and_then(|tls| tls.files.crl), Some("c".into()));
+        assert_eq!(security.peer_tls.and_then(|files| files.crl), Some("p".into()));
+    }
+
+    #[test]
     fn advertised_urls_show_tls_in_their_scheme() {
         for (args, reported) in [
             ("--tls-dir d --api-addr http://a:1 --client-url a:2", &["a:1", "https://a:2"][..]),
@@ -201,6 +224,8 @@ mod tests {
             ("--trusted-ca-file a", "--trusted-ca-file needs --cert-file"),
             ("--cert-file c --key-file k --client-cert-auth", "--trusted-ca-file"),
             ("--peer-cert-file c --peer-key-file k", "--peer-trusted-ca-file"),
+            ("--cert-file c --key-file k --client-crl-file r", "--client-crl-file needs"),
+            ("--peer-crl-file r", "--peer-crl-file needs"),
             ("--peer-tls accept", "--peer-tls needs"),
             ("--tls-dir d --peer-tls maybe", "accept, prefer or require"),
             ("--peer-token-file /nowhere", "/nowhere"),

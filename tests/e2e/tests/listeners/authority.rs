@@ -31,9 +31,33 @@ impl TestCa {
         let mut params = CertificateParams::new([name.to_owned(), "127.0.0.1".to_owned()]).expect("hosts");
         params.distinguished_name.push(DnType::CommonName, name);
         params.not_after = date_time_ymd(year, 1, 1);
+        params.serial_number = Some(serial_of(name));
         let key = KeyPair::generate().expect("a key");
         CertAndKey { cert: params.signed_by(&key, &self.0).expect("a certificate").pem(), key: key.serialize_pem() }
     }
+
+    /// A list in PEM that revokes the certificates of these names.
+    pub fn revocation_list(&self, names: &[&str]) -> String {
+        let entry = |name: &&str| rcgen::RevokedCertParams {
+            serial_number: serial_of(name),
+            revocation_time: date_time_ymd(2001, 1, 1),
+            reason_code: None,
+            invalidity_date: None,
+        };
+        let params = rcgen::CertificateRevocationListParams {
+            this_update: date_time_ymd(2001, 1, 1),
+            next_update: date_time_ymd(2999, 1, 1),
+            crl_number: 1.into(),
+            issuing_distribution_point: None,
+            revoked_certs: names.iter().map(entry).collect(),
+            key_identifier_method: rcgen::KeyIdMethod::Sha256,
+        };
+        params.signed_by(&self.0).and_then(|list| list.pem()).expect("a revocation list")
+    }
+}
+
+fn serial_of(name: &str) -> rcgen::SerialNumber {
+    name.as_bytes().to_vec().into()
 }
 
 impl CertAndKey {

@@ -110,6 +110,24 @@ fn invalid_client_certificates_are_rejected_and_logged() {
 }
 
 #[test]
+fn client_certificate_is_revoked_without_a_restart() {
+    let lists = TestDir::new("tls-crl-file");
+    let crl = lists.path().join("crl.pem");
+    // Only serial numbers count, so any CA can sign the first list.
+    fs::write(&crl, TestCa::new("other").revocation_list(&[])).expect("the directory is writable");
+    let flag = format!("--client-crl-file={}", crl.display());
+    let mut node = TlsNode::start("tls-crl", &["--client-cert-auth", &flag]);
+    node.authority.issue("alice", 2999).write(&node.dir, "alice");
+    node.authority.issue("bob", 2999).write(&node.dir, "bob");
+    let with = |name| curl(&node.dir, node.port, "/livez", &format!("--cert {name}.pem --key {name}-key.pem"));
+    assert_eq!(with("bob"), Ok("ok".to_owned()));
+    fs::write(&crl, node.authority.revocation_list(&["bob"])).expect("the directory is writable");
+    eventually("bob is rejected", DEADLINE, || with("bob").err().ok_or_else(String::new));
+    assert_eq!(with("alice"), Ok("ok".to_owned()));
+    eventually("the reason", DEADLINE, || if node.log().contains("is revoked") { Ok(()) } else { Err(node.log()) });
+}
+
+#[test]
 fn invalid_certificate_file_fails_startup() {
     let directory = TestDir::new("tls-bad");
     let authority = TestCa::new("first");

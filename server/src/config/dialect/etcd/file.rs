@@ -33,7 +33,8 @@ const TLS_KEYS: [(&str, [&str; 2]); 11] = [
     ("", ["client-crl-file", "peer-crl-file"]),
 ];
 /// The flags that restrict which clients may connect, or who they are.
-const CLIENT_CHECKS: [&str; 3] = ["trusted-ca-file", "client-cert-auth", "client-cert-allowed-hostname"];
+const CLIENT_CHECKS: [&str; 4] =
+    ["trusted-ca-file", "client-cert-auth", "client-cert-allowed-cn", "client-cert-allowed-hostname"];
 
 /// A key that sets a flag.
 struct Entry {
@@ -83,6 +84,13 @@ fn read_section(
         };
         let text = text(value).ok_or_else(|| format!("{path} must have a value, or a list of values"))?;
         let text = as_argument(flag, text);
+        if proper.is_some()
+            && key.starts_with("allowed-")
+            && let Some(names) = items(value).filter(|names| !names.is_empty())
+        {
+            flags.set_names(flag, source(&path), names);
+            continue;
+        }
         match proper {
             Some(_) => flags.set(flag, source(&path), &text),
             None => misplaced.extend((!text.is_empty()).then_some(Entry { flag, path, text })),
@@ -141,14 +149,20 @@ fn is_tls(flag: EtcdFlag) -> bool {
 
 /// A scalar, or a list of them with commas.
 fn text(value: &Node) -> Option<String> {
-    let scalar = |node: &Node| match node {
+    items(value).map(|items| items.join(",")).or_else(|| scalar(value))
+}
+
+/// A list of scalars.
+fn items(value: &Node) -> Option<Vec<String>> {
+    let Node::List(items) = value else { return None };
+    items.iter().map(scalar).collect()
+}
+
+fn scalar(value: &Node) -> Option<String> {
+    match value {
         Node::Scalar(text) => Some(text.clone()),
         Node::Null => Some(String::new()),
         Node::List(_) | Node::Map(_) => None,
-    };
-    match value {
-        Node::List(items) => Some(items.iter().map(scalar).collect::<Option<Vec<_>>>()?.join(",")),
-        value => scalar(value),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The table of all flags of etcd 3.4 to 3.6, and whether Quorate supports each.
+//! The table of all flags of etcd 3.4 to 3.7, and whether Quorate supports each.
 
 use FlagSupport::{Ignored, Rejected, Supported};
 
@@ -62,7 +62,8 @@ const FLAGS: &[(FlagSupport, &str)] = &[
          log-level=info log-format=json log-outputs=default debug=false warning-unary-request-duration=300ms
          cert-file key-file trusted-ca-file client-cert-auth=false client-cert-allowed-hostname auto-tls=false
          peer-cert-file peer-key-file peer-trusted-ca-file peer-client-cert-auth=false
-         peer-client-cert-file peer-client-key-file cipher-suites tls-min-version tls-max-version",
+         peer-client-cert-file peer-client-key-file cipher-suites tls-min-version tls-max-version
+         client-crl-file peer-crl-file client-cert-allowed-cn peer-cert-allowed-cn peer-cert-allowed-hostname",
     ),
     (Ignored("the log is in the data directory; only a migration reads etcd's WAL from there"), "wal-dir"),
     (Ignored("every write is synced"), "unsafe-no-fsync=false"),
@@ -123,19 +124,10 @@ const FLAGS: &[(FlagSupport, &str)] = &[
     (Ignored("Quorate's gateway is not a client of its own node"), "client-cert-file client-key-file"),
     (Ignored("Quorate has its own rules for the names of peers"), "peer-skip-client-san-verification=false"),
     (Ignored("Quorate hashes passwords with argon2id"), "bcrypt-cost"),
-    (
-        Rejected("Quorate reads no lists of revoked certificates; replace the CA, which needs no restart"),
-        "client-crl-file peer-crl-file",
-    ),
-    (
-        Rejected("Quorate has no list of the names of peers; give the peers a CA of their own"),
-        "peer-cert-allowed-cn peer-cert-allowed-hostname",
-    ),
     (Rejected("peers always check each other; make their certificates with `quorate tls init`"), "peer-auto-tls=false"),
     (
         Rejected("Quorate has no discovery; list the members in --initial-cluster"),
         "discovery discovery-srv discovery-endpoints discovery-token",
     ),
     (Rejected("Quorate has no v2 API and no v2 proxy; let clients use v3"), "enable-v2v3 proxy=off"),
-    (Rejected("Quorate has no list of the names of clients; enable authentication"), "client-cert-allowed-cn"),
 ];

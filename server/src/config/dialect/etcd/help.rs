@@ -8,7 +8,7 @@ use super::flags::{EtcdFlag, FlagSupport};
 use crate::config::ETCD_VERSION;
 
 const HEADER: &str = "\
-A Quorate node with the flags of etcd 3.4 to 3.6.
+A Quorate node with the flags of etcd 3.4 to 3.7.
 
 Usage: quorate --dialect etcd [FLAGS]
        etcd [FLAGS]    (this binary under that name)

@@ -207,7 +207,10 @@ fn joining_member_ignores_initial_cluster_and_token() {
 fn invalid_flags_give_one_line_errors() {
     for (line, part) in [
         ("--nme x --auto-tls -foo=1 stray", "unknown: --nme, --foo, \"stray\" (quorate --dialect etcd --help"),
-        ("--nme x --client-crl-file a ETCD_PEER_CRL_FILE=a", "rejected: --client-crl-file, ETCD_PEER_CRL_FILE"),
+        ("--nme x --discovery a ETCD_DISCOVERY_SRV=a", "rejected: --discovery, ETCD_DISCOVERY_SRV"),
+        ("--tls-dir d --peer-cert-allowed-cn a --peer-cert-allowed-hostname b", "excludes --peer-cert-allowed-host"),
+        ("--tls-dir d --peer-client-cert-file c", "needs --peer-client-key-file"),
+        ("--tls-dir d --peer-client-key-file k", "needs --peer-client-cert-file"),
         ("ETCD_LISTEN_PEER_URLS=https://a:1", "ETCD_LISTEN_PEER_URLS with https:// needs --peer-cert-file"),
         ("--listen-metrics-urls https://a:1", "--listen-metrics-urls https://a:1 needs --cert-file"),
         ("--auto-tls --listen-client-urls http://a:1,https://a:1", "two ports"),
@@ -297,6 +300,41 @@ fn tls_flags_without_certificate_and_https_are_ignored() {
 }
 
 #[test]
+fn hardening_flags_reach_the_tls_settings() {
+    let line = "--tls-dir d --listen-client-urls https://a:1 --listen-peer-urls https://a:2 --client-crl-file c \
+                ETCD_PEER_CRL_FILE=p --client-cert-allowed-hostname h,i --peer-cert-allowed-cn m,n \
+                --peer-client-cert-file dial --peer-client-key-file dial-key";
+    let config = parse(line).expect("valid");
+    assert_eq!(ignored(&config), [""; 0]);
+    let clients = config.security.clients.expect("it has TLS").files;
+    assert_eq!(clients.crl, Some("c".into()));
+    assert_eq!(clients.allowed_hosts, ["h", "i"]);
+    let peers = config.security.peer_tls.expect("it has TLS");
+    assert_eq!(peers.crl, Some("p".into()));
+    assert_eq!(peers.allowed_common_names, ["m", "n"]);
+    assert_eq!(peers.peer_client, Some(("dial".into(), "dial-key".into())));
+    let same = node("--tls-dir d --peer-client-cert-file d/default.pem --peer-client-key-file d/default-key.pem");
+    assert_eq!(same.peer_tls.and_then(|files| files.peer_client), None);
+}
+
+#[test]
+fn hardening_flags_are_ignored_where_nobody_presents_a_certificate() {
+    let config = parse("--client-crl-file c --peer-crl-file p --peer-cert-allowed-cn n").expect("valid");
+    assert_eq!(ignored(&config), ["--client-crl-file", "--peer-crl-file", "--peer-cert-allowed-cn"]);
+    let config = parse("--auto-tls --listen-client-urls https://a:1 --client-crl-file c").expect("valid");
+    assert_eq!(ignored(&config), ["--client-crl-file"]);
+}
+
+#[test]
+fn allowed_names_in_a_config_file_are_taken_literally() {
+    for (list, names) in [("['Acme, Inc.', b]", &["Acme, Inc.", "b"][..]), ("['']", &[""]), ("[]", &[])] {
+        let text = format!("peer-transport-security: {{allowed-cn: {list}}}");
+        let peers = with_file(&text, "--tls-dir d").expect(list).security.peer_tls.expect("it has TLS");
+        assert_eq!(peers.allowed_common_names, names);
+    }
+}
+
+#[test]
 fn jwt_has_its_own_ttl() {
     for (token, seconds) in [("simple", 2), ("", 2), ("jwt,sign-method=HS256,ttl=1h", 3600), ("jwt,priv-key=k", 300)] {
         let options = parse(&format!("--auth-token={token} --auth-token-ttl 2")).expect(token).options;
@@ -332,8 +370,8 @@ fn unix_sockets_are_advertised_like_other_urls() {
 fn invalid_config_file_gives_one_line_error() {
     for (text, part) in [
         ("listen-client-urls: https://a:1\nclient-transport-security:\n  cert-file: c", "--cert-file needs --key-file"),
-        ("peer-transport-security: {allowed-cn: [a]}", "rejected: peer-transport-security.allowed-cn"),
-        ("client-transport-security: {allowed-cn: [a]}", "rejected: client-transport-security.allowed-cn"),
+        ("peer-transport-security: {auto-tls: true}", "rejected: peer-transport-security.auto-tls"),
+        ("client-transport-security: {auto-tls: true, allowed-cn: [a]}", "needs --cert-file and --trusted-ca-file"),
         ("max-txn-ops: 1.5", "max-txn-ops in --config-file \"1.5\""),
         ("ETCD_NAME=a", "key: value"),
         ("name: {a: b}", "name must have a value"),

@@ -34,6 +34,8 @@ struct FlagValue {
     /// The flag, variable or key, as the user wrote it.
     source: String,
     text: String,
+    /// Set if the configuration file has a list, whose items may contain commas.
+    items: Option<Vec<String>>,
 }
 
 impl FlagValue {
@@ -51,8 +53,13 @@ impl FlagValues {
     pub(super) fn set(&mut self, flag: EtcdFlag, source: String, text: &str) {
         match text {
             "" => self.values.remove(flag.name),
-            text => self.values.insert(flag.name, FlagValue { flag, source, text: text.to_owned() }),
+            text => self.values.insert(flag.name, FlagValue { flag, source, text: text.to_owned(), items: None }),
         };
+    }
+
+    /// Sets a list of names, which is not empty.
+    pub(super) fn set_names(&mut self, flag: EtcdFlag, source: String, names: Vec<String>) {
+        self.values.insert(flag.name, FlagValue { flag, source, text: names.join(","), items: Some(names) });
     }
 
     /// Records that a setting has no effect.
@@ -119,6 +126,12 @@ impl FlagValues {
 
     pub(super) fn list(&self, name: &str) -> impl Iterator<Item = &str> {
         self.text(name).split(',').map(str::trim).filter(|item| !item.is_empty())
+    }
+
+    /// The names in a list. Unlike [`Self::list`] it keeps spaces and empty items, so that it allows what etcd allows.
+    pub(super) fn names(&self, name: &str) -> Vec<String> {
+        let Some(value) = self.values.get(name) else { return Vec::new() };
+        value.items.clone().unwrap_or_else(|| value.text.split(',').map(str::to_owned).collect())
     }
 
     /// Whether one of these flags has a URL with TLS, or one without a scheme, which has TLS if there is a certificate.
