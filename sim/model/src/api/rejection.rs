@@ -11,7 +11,7 @@ pub enum Rejection {
     DuplicateKey,
     Compacted,
     FutureRevision,
-    /// A `RangeStream` that sorts or filters.
+    /// A `RangeStream` that filters, or has a sort order other than ascending keys.
     UnsupportedRange,
     /// The error that a [`Malformed`](super::kv::Malformed) request names.
     Malformed,

@@ -4,7 +4,7 @@ use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use prost::Message as _;
 use quorate::{Bytes, Consistency, StateRef, View, Work};
-use quorate_kv::api::{RangeRequest, RangeResponse, ResponseHeader};
+use quorate_kv::api::{RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget};
 use quorate_kv::{KeyRange, KvError, MeasuredRange, RangeStream, RemainingCount, Reserve};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -130,7 +130,7 @@ impl Service {
     }
 
     /// # Errors
-    /// The request is invalid, sorts or filters.
+    /// The request is invalid, filters, or has a sort order other than ascending keys.
     pub(crate) fn range_stream(
         self,
         mut request: RangeRequest,
@@ -138,8 +138,13 @@ impl Service {
         let (key_range, consistency) = self.prepare_range(&mut request)?;
         let unsupported =
             Error::Unsupported("RangeStream does not support custom sort orders or revision filters: use Range");
+        if sorts_implicitly(&request) {
+            // The first key is known only once all are read, so the response is one chunk.
+            let whole = async move { Box::pin(self.range(request)).await };
+            return Ok(stream::once(whole).left_stream());
+        }
         let range = RangeStream::new(request).ok_or(unsupported)?;
-        Ok(self.chunks(range, key_range, ChunkSource::Newest(consistency), |chunk| chunk))
+        Ok(self.chunks(range, key_range, ChunkSource::Newest(consistency), |chunk| chunk).right_stream())
     }
 
     fn prepare_range(&self, request: &mut RangeRequest) -> Result<(KeyRange, Consistency)> {
@@ -192,6 +197,14 @@ impl Service {
             }
         })
     }
+}
+
+/// Whether the request has a sort target, but neither a sort order nor a filter. etcd streams such a range.
+fn sorts_implicitly(request: &RangeRequest) -> bool {
+    if request.sort_order() != SortOrder::None || request.is_in_key_order() {
+        return false;
+    }
+    RangeRequest { sort_target: SortTarget::Key.into(), ..request.clone() }.is_in_key_order()
 }
 
 fn encode_keys(chunk: RangeResponse) -> Vec<u8> {

@@ -160,6 +160,12 @@ impl Range {
             && self.sort_target == SortTarget::Key
             && self.sort_order != SortOrder::Descend
     }
+
+    /// Whether `RangeStream` accepts it: a sort target counts only with a sort order.
+    pub fn can_stream(&self) -> bool {
+        let sort_target = if self.sort_order == SortOrder::None { SortTarget::Key } else { self.sort_target };
+        Self { sort_target, ..self.clone() }.is_in_key_order()
+    }
 }
 
 impl Txn {

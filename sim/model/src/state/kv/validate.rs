@@ -13,7 +13,7 @@ impl KvRequest {
             Self::Range(range) => validate_range(&range.range),
             Self::RangeStream { range, .. } => {
                 validate_range(&range.range)?;
-                if range.is_in_key_order() { Ok(()) } else { Err(Rejection::UnsupportedRange) }
+                if range.can_stream() { Ok(()) } else { Err(Rejection::UnsupportedRange) }
             }
             Self::Put(_) | Self::Delete(_) => validate_txn(&self.as_txn()),
             Self::Txn(txn) => validate_txn(txn).and_then(|()| reject_duplicates(txn)),

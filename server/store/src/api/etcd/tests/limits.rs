@@ -67,6 +67,17 @@ async fn a_range_of_any_size_is_streamed_at_one_revision() {
         write(12 - chunks).await;
     }
     assert!(chunks == 6 && merged.range_response == Some(whole), "{chunks}");
+    // The keys were overwritten from the last to the first.
+    let by_revision = RangeRequest { sort_target: 3, keys_only: true, limit: 8, ..all.clone() };
+    let whole: RangeResponse = call(&app, "KV/Range", by_revision.clone()).await.expect("it fits");
+    assert!(whole.more && !whole.kvs.is_sorted_by_key(|kv| &kv.key));
+    let streamed: RangeStreamResponse = call(&app, "KV/RangeStream", by_revision.clone()).await.expect("a stream");
+    assert_eq!(streamed.range_response, Some(whole));
+    let filtered = RangeRequest { min_mod_revision: 2, ..by_revision.clone() };
+    let ascending = RangeRequest { sort_order: 1, ..by_revision };
+    for unsupported in [filtered, ascending] {
+        assert_fails(call::<RangeResponse>(&app, "KV/RangeStream", unsupported).await, "12", "use Range");
+    }
     let sorted = RangeRequest { sort_order: 2, ..all };
     assert_fails(call::<RangeResponse>(&app, "KV/RangeStream", sorted).await, "12", "use Range");
 }
