@@ -27,6 +27,8 @@ mod options;
 pub(crate) mod origin;
 mod quota;
 mod renewals;
+#[cfg(feature = "api")]
+mod request_durations;
 mod uncancellable;
 mod watch;
 mod write;
@@ -61,6 +63,8 @@ pub(crate) use self::lock::{
 };
 pub use self::options::{Budgets, InitialSettings, StoreOptions};
 pub(crate) use self::quota::StoreSizes;
+#[cfg(feature = "api")]
+pub(crate) use self::request_durations::{READ_ONLY_TXN, RequestDurations, RequestType};
 pub(crate) use self::watch::{
     EventFeed, EventFilter, FeedCursor, WatchSpec, WatchStats, WatchStream, WatchSync, WatchUpdate, WatchWakeup,
 };
@@ -104,6 +108,8 @@ pub(crate) struct SharedService {
     observer: OnceLock<Arc<dyn RequestObserver>>,
     revision_samples: RevisionSamples,
     metric_samples: SampleRing,
+    #[cfg(feature = "api")]
+    request_durations: RequestDurations,
     /// This node's member id; 0 until its state is known to belong to this cluster.
     public_id: AtomicU64,
     /// Whether this node was a learner in etcd's sense at the last check.
@@ -155,6 +161,8 @@ impl Service {
             observer: OnceLock::new(),
             revision_samples: RevisionSamples::new(),
             metric_samples: SampleRing::new(),
+            #[cfg(feature = "api")]
+            request_durations: RequestDurations::default(),
             public_id: AtomicU64::default(),
             is_etcd_learner: AtomicBool::default(),
             is_history_adopted: AtomicBool::default(),
@@ -178,6 +186,11 @@ impl Service {
 
     pub(crate) fn node(&self) -> &Node {
         &self.node
+    }
+
+    #[cfg(feature = "api")]
+    pub(crate) fn request_durations(&self) -> &RequestDurations {
+        &self.request_durations
     }
 
     /// The account from which the caller's requests reserve memory.

@@ -1,7 +1,10 @@
 //! Erases the types of a method's handler, so that the code around it is compiled once and not for every method.
 
+use std::any::Any;
+
 use futures_util::future::BoxFuture;
 use prost::Message;
+use quorate_kv::api::TxnRequest;
 use quorate_kv::json::{self, Json};
 use tonic::Status;
 
@@ -53,6 +56,7 @@ impl<T: IntoReserved> From<T> for UnaryOutput {
 pub(super) trait UnaryCall: Send {
     /// The request as JSON, for the audit log.
     fn request_text(&self) -> String;
+    fn is_read_only_txn(&self) -> bool;
     fn run(self: Box<Self>, store: Service, format: WireFormat) -> BoxFuture<'static, Result<UnaryOutput, Error>>;
 }
 
@@ -70,6 +74,11 @@ where
 {
     fn request_text(&self) -> String {
         json::text(&self.request)
+    }
+
+    fn is_read_only_txn(&self) -> bool {
+        let request: &dyn Any = &self.request;
+        request.downcast_ref().is_some_and(TxnRequest::only_reads)
     }
 
     fn run(self: Box<Self>, store: Service, format: WireFormat) -> BoxFuture<'static, Result<UnaryOutput, Error>> {

@@ -8,9 +8,9 @@ use std::time::Duration;
 use axum::Router;
 use axum::routing::post;
 use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
-use openraft_rt::AsyncRuntime;
-use quorate::inside::Runtime;
-use tonic::Status;
+use openraft_rt::{AsyncRuntime, Instant};
+use quorate::inside::{Moment, Runtime};
+use tonic::{Code, Status};
 
 use super::handler::{ApiMessage, IntoReserved, StreamHandler, TypedCall, UnaryHandler, UnaryOutput};
 use super::method::{
@@ -22,7 +22,7 @@ use super::status::{no_leader, panicked};
 use super::{gateway, protobuf};
 use crate::service::memory::Reserved;
 use crate::service::origin::ClientOrigin;
-use crate::service::{Authz, Error, RequestPhase, RootCheck, Service, StoreOptions};
+use crate::service::{Authz, Error, READ_ONLY_TXN, RequestPhase, RequestType, RootCheck, Service, StoreOptions};
 use crate::tuning::REJECTION;
 
 /// Requires the role root, which the service checks in the state that it reads or changes.
@@ -139,8 +139,12 @@ impl GrpcRoutes {
     }
 
     fn add_unary(self, name: &str, paths: &[&str], authz: Authz, handler: UnaryHandler) -> Self {
-        let method =
-            Arc::new(UnaryMethod { interceptor: self.interceptor(name, authz), is_txn: name == "Txn", handler });
+        let method = Arc::new(UnaryMethod {
+            interceptor: self.interceptor(name, authz),
+            is_txn: name == "Txn",
+            request_type: RequestType::of(name),
+            handler,
+        });
         let call = move |head, request| method.clone().call(head, request).boxed();
         self.add(name, paths, authz, MethodHandler::Unary(Box::new(call)))
     }
@@ -181,6 +185,8 @@ fn route(mut router: Router, grpc_path: &str, paths: &[&str], method: Arc<GrpcMe
 struct UnaryMethod {
     interceptor: Interceptor,
     is_txn: bool,
+    /// `None` if etcd does not time the method.
+    request_type: Option<RequestType>,
     handler: UnaryHandler,
 }
 
@@ -197,15 +203,30 @@ impl UnaryMethod {
         let _memory = memory.filter(|_| self.is_txn);
         let entry =
             self.interceptor.is_audited().then(|| store.start_audit(&self.interceptor.name, &call.request_text()));
+        let request_type = if call.is_read_only_txn() { RequestType::of(READ_ONLY_TXN) } else { self.request_type };
+        let started = Moment::now();
         let output = call.run(store.clone(), format).await;
         if let Some(entry) = entry {
             entry.finish(output.as_ref().err().map(ToString::to_string));
         }
-        match output.map_err(|error| metadata.status(error))? {
+        let output = output.map_err(|error| metadata.status(error));
+        if let Some(request_type) = request_type {
+            let is_success = is_success(request_type, output.as_ref().err());
+            store.request_durations().histogram(request_type, is_success).record(started.elapsed());
+        }
+        match output? {
             UnaryOutput::Message(response) => format.encode(&store, response).await.map(UnaryResponse::Whole),
             UnaryOutput::Encoded(response) => response,
         }
     }
+}
+
+/// For etcd's metric, a write succeeds if the state machine has responded, even with an error.
+fn is_success(request_type: RequestType, error: Option<&Status>) -> bool {
+    let Some(error) = error else { return true };
+    let is_unanswered =
+        matches!(error.code(), Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Internal);
+    !request_type.is_read() && !is_unanswered
 }
 
 struct StreamingMethod {

@@ -9,6 +9,8 @@
 //! Hot counters are plain atomics, because prometheus-client's families and histograms lock on every update. The rest
 //! is read on scrape, which needs no leader and writes nothing. `docs/src/how-to/monitoring.md` lists the names.
 
+#[cfg(feature = "api")]
+mod durations;
 mod health;
 mod key_count;
 mod machine;
@@ -105,6 +107,8 @@ impl Collector for MetricSources {
             machine.write(page, self.requests.reads())?;
         }
         self.requests.write(page)?;
+        #[cfg(feature = "api")]
+        durations::write(page, self.store.request_durations())?;
         process::write(page)
     }
 }

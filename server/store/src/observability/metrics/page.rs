@@ -1,6 +1,7 @@
 //! Passes values to prometheus-client's encoder. A value may have two names: ours and etcd's.
 
 use std::fmt;
+use std::time::Duration;
 
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
@@ -68,8 +69,6 @@ pub(super) struct SecondsHistogram(pub(super) Timings);
 
 impl EncodeMetric for SecondsHistogram {
     fn encode(&self, mut encoder: MetricEncoder<'_>) -> fmt::Result {
-        // One division yields the number that prints as 1.024; adding seconds and their fraction may not.
-        let seconds = |time: std::time::Duration| time.as_micros() as f64 / 1e6;
         let buckets: Vec<_> =
             self.0.buckets().map(|(bound, count)| (bound.map_or(f64::INFINITY, seconds), count)).collect();
         encoder.encode_histogram::<NoLabelSet>(seconds(self.0.sum()), self.0.count(), &buckets, None)
@@ -78,4 +77,9 @@ impl EncodeMetric for SecondsHistogram {
     fn metric_type(&self) -> MetricType {
         MetricType::Histogram
     }
+}
+
+/// One division yields the number that prints as 1.024; adding seconds and their fraction may not.
+pub(super) fn seconds(time: Duration) -> f64 {
+    time.as_micros() as f64 / 1e6
 }

@@ -80,6 +80,37 @@ fn handled(method: &str, code: &str, count: u64) -> String {
 }
 
 #[tokio::test]
+async fn request_durations_have_etcds_types_outcomes_and_buckets() {
+    let server = Server::start().await;
+    server.call("Put", put("a", 1)).await;
+    server.call("Put", PutRequest { lease: 7, ..put("a", 1) }).await;
+    server.call("Range", RangeRequest { key: "a".into(), revision: 99, ..RangeRequest::default() }).await;
+    server.send("POST", "/v3/kv/range", r#"{"key": "YQ=="}"#).await;
+    server.send("POST", "/v3/kv/txn", r#"{"success": [{"request_range": {"key": "YQ=="}}]}"#).await;
+    server.send("POST", "/v3/kv/txn", r#"{"failure": [{"request_put": {"key": "YQ=="}}]}"#).await;
+    server.send("POST", "/v3/kv/compaction", r#"{"revision": 2}"#).await;
+    server.send("POST", "/v3/maintenance/status", "{}").await;
+    let page = server.page().await;
+    let series = |suffix: &str| -> Vec<_> {
+        let name = format!("etcd_server_request_duration_seconds_{suffix}");
+        page.lines().filter_map(|line| line.strip_prefix(&name)).collect()
+    };
+    let expected = [
+        r#"{success="false",type="Range"} 1"#,
+        r#"{success="true",type="Range"} 1"#,
+        r#"{success="true",type="ReadonlyTxn"} 1"#,
+        r#"{success="true",type="Put"} 2"#,
+        r#"{success="true",type="Txn"} 1"#,
+        r#"{success="true",type="Compaction"} 1"#,
+    ];
+    assert_eq!(series("count"), expected);
+    let buckets: Vec<_> = series("bucket").into_iter().filter(|line| line.contains("\"Put\"")).collect();
+    assert_eq!(buckets.len(), 15, "{buckets:?}");
+    assert!(buckets[0].contains(r#"le="0.001""#) && buckets[13].contains(r#"le="8.192""#), "{buckets:?}");
+    assert!(buckets[14].ends_with(" 2"), "{buckets:?}");
+}
+
+#[tokio::test]
 async fn scrape_writes_nothing_and_does_not_start_the_history() {
     let server = Server::start().await;
     server.send("PUT", "/kv/a", "1").await;
