@@ -262,7 +262,7 @@ step_slow_clients() {
 }
 
 step_migration() {
-    with_release tests/compat/run migration
+    with_release tests/compat/run migration swap
     tests/compat/kubernetes/migrate "$quorate" "$cache" "${MIGRATION_MEGABYTES:-100}"
 }
 
