@@ -262,7 +262,7 @@ step_slow_clients() {
 }
 
 step_migration() {
-    with_release tests/compat/run migration swap
+    with_release tests/compat/run migration routines swap
     tests/compat/kubernetes/migrate "$quorate" "$cache" "${MIGRATION_MEGABYTES:-100}"
 }
 
