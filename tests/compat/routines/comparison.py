@@ -1,6 +1,5 @@
 """Takes each step on both sides, and compares the outcomes."""
 
-import collections
 import subprocess
 from copy import deepcopy
 
@@ -26,11 +25,11 @@ class Comparison:
         self.our_counters = Counters()
         self.their_counters = Counters()
         self.layout = Layout()
-        # The last outcomes with a quorum.
-        self.our_last = None
-        self.their_last = None
-        # The revisions to which Quorate has jumped, by the number of jumps that they contain.
-        self.jumps = collections.defaultdict(int)
+        # Of our side's last outcome: the cluster id, and the number of jumps in the revision.
+        self.cluster_id = None
+        self.jumps = 0
+        # The revision to which Quorate has jumped, by the number of jumps in it.
+        self.history_starts = {0: 0}
         # The steps that have begun, and the phrase of each refusal by the step's number.
         self.taken = []
         self.refused = {}
@@ -63,12 +62,13 @@ class Comparison:
             for name, setup in setups.items():
                 self.ours.machines[name].setup = setup
             ours = self._perform(self.ours, step)
-        # etcd has yet to make the copy that the way out reuses.
-        theirs = self._perform(self.theirs, {name: value for name, value in step.items() if name != "is_copied"})
+        theirs = self._perform(self.theirs, step)
         their_lists = member_lists(self.theirs)
         self.busy = self.ours
         if self.layout.has_quorum:
-            self._check_progress(step, ours, theirs)
+            self._check_jump(step, ours)
+            self._check_cluster_id(step, ours)
+            self._check_counters(step, ours, theirs)
         self._compare_views(ours, theirs)
         _assert_equal("members", member_lists(self.ours, expected=their_lists), their_lists)
         return True
@@ -76,7 +76,7 @@ class Comparison:
     def _perform(self, side, step, may_refuse=False):
         self.busy = side
         try:
-            events = routines.perform(side, step if side.runs_quorate else differences.for_etcd(step))
+            events = routines.perform(side, step if side.runs_quorate else differences.for_etcd(step, side.before))
             outcome = observe(side)
         except Exited as exited:
             kind = refusals.kind_of(exited.machine) if side.runs_quorate else None
@@ -90,19 +90,24 @@ class Comparison:
             outcome.views[name]["events"] = received
         return outcome
 
-    def _check_progress(self, step, ours, theirs):
-        is_new_cluster = differences.may_jump_and_change_ids(step, self.ours.has_forced)
-        is_rewind = step["do"] in REWINDS
-        jumps, revision = _jumps(ours)
-        if self.our_last and not is_new_cluster and not is_rewind:
-            if ours.cluster_id != self.our_last.cluster_id and theirs.cluster_id == self.their_last.cluster_id:
-                raise Failure(f"the cluster id changes: from {self.our_last.cluster_id} to {ours.cluster_id}")
-            if jumps > _jumps(self.our_last)[0]:
-                raise Failure(f"the revision jumps: to {revision}")
-        if is_new_cluster:
-            self.jumps[jumps] = max(self.jumps[jumps], revision) if jumps else 0
+    def _check_jump(self, step, ours):
+        revision = max(counters["revision"] for counters in ours.counters.values())
+        jumps = revision // differences.JUMP
+        if differences.may_jump(self.ours):
+            self.history_starts[jumps] = max(revision, self.history_starts.get(jumps, 0))
+        elif jumps != self.jumps and not (step["do"] in REWINDS and jumps in self.history_starts):
+            raise Failure(f"the revision jumps: to {revision}")
+        self.jumps = jumps
+
+    def _check_cluster_id(self, step, ours):
+        may_change = step["do"] == "put_back" or differences.may_change_ids(step, self.ours)
+        if self.cluster_id not in (None, ours.cluster_id) and not may_change:
+            raise Failure(f"the cluster id changes: from {self.cluster_id} to {ours.cluster_id}")
+        self.cluster_id = ours.cluster_id
+
+    def _check_counters(self, step, ours, theirs):
         # Whether etcd's term and index fall in a rewind depends on its elections, so all values may fall.
-        if is_rewind and self.their_counters.knows(theirs.cluster_id):
+        if step["do"] in REWINDS and self.their_counters.knows(theirs.cluster_id):
             self.our_counters.forget(ours.cluster_id)
             self.their_counters.forget(theirs.cluster_id)
         fallen = self.our_counters.record(ours, self.layout.members)
@@ -110,21 +115,14 @@ class Comparison:
         descriptions = [description for name, description in fallen.items() if name not in also_on_etcd]
         if descriptions:
             raise Failure(f"goes backwards under one cluster id: {'; '.join(descriptions)}")
-        self.our_last = ours
-        self.their_last = theirs
 
     def _compare_views(self, ours, theirs):
         for name, view in ours.views.items():
             if view.get("keys at the current revision") == "compacted":
                 raise Failure(f"the current revision is not readable: {name} at {view['revision']}")
-            history_start = self.jumps[view.get("revision", 0) // differences.JUMP]
+            history_start = self.history_starts[view.get("revision", 0) // differences.JUMP]
             differences.drop_history_before_jump(view, theirs.views[name], history_start)
         _assert_equal("data", differences.without_jumps(ours.views), theirs.views)
-
-
-def _jumps(outcome):
-    revision = max(counters["revision"] for counters in outcome.counters.values())
-    return revision // differences.JUMP, revision
 
 
 def _assert_equal(what, ours, theirs):

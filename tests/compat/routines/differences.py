@@ -1,14 +1,14 @@
-"""All that may differ between etcd and Quorate. Each entry is intentional, and the manual describes it."""
+"""All that may differ between etcd and Quorate. Each is intentional, or a defect of etcd."""
 
 JUMP = 10**9
 
 # ---- Routines
 
 
-def for_etcd(step):
+def for_etcd(step, layout):
     """The step that etcd takes instead, where Quorate promises more than etcd delivers."""
     match step:
-        # etcd loses its data. Quorate keeps it, because a missing member/ never deletes data.
+        # etcd loses its data. In Quorate, a missing member/ never deletes data.
         case {"do": "delete_member_directory", "machine": machine}:
             return {"do": "restart", "machine": machine, "signal": "SIGTERM"}
         # etcd replays the old WAL over the restored database. Quorate never does.
@@ -17,6 +17,9 @@ def for_etcd(step):
         # etcd serves the snapshot, but skips all writes until its new log reaches the snapshot's index.
         case {"do": "place_snapshot", "label": label, "machine": machine, "force": force}:
             return {"do": "restore", "label": label, "machines": [machine], "force": force}
+        # After `member update`, etcd 3.5 lists a learner as a voter, although it has no vote.
+        case {"do": "update", "machine": machine} if machine in layout.learners:
+            return {"do": "replace_learner", "machine": machine}
     return step
 
 
@@ -42,9 +45,14 @@ def flags_at_start(setup):
 # ---- Outcomes
 
 
-def may_jump_and_change_ids(step, has_forced):
-    """A forced cluster advances the revision by JUMP. It and a restored cluster may get new ids."""
-    return has_forced or step["do"] in ("restore", "place_snapshot")
+def may_jump(side):
+    """A forced cluster advances the revision by JUMP, so that clients reload their data."""
+    return side.runs_quorate and side.has_forced
+
+
+def may_change_ids(step, side):
+    """A forced or restored cluster gets a new cluster id and new member ids. etcd often keeps them."""
+    return side.has_forced or step["do"] in ("restore", "place_snapshot")
 
 
 def without_jumps(value):

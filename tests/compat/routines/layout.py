@@ -24,6 +24,7 @@ class Layout:
     copies: dict = field(default_factory=dict)
     # Counts the changes of the member list.
     generation: int = 0
+    step_count: int = 0
 
     @property
     def members(self):
@@ -89,6 +90,7 @@ class Layout:
     def after(self, step):
         new = copy.deepcopy(self)
         machine = step.get("machine")
+        new.step_count += 1
         new.is_swapped |= step.get("swap", False)
         match step["do"]:
             case "bootstrap":

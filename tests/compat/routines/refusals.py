@@ -3,8 +3,6 @@
 import re
 from pathlib import Path
 
-import differences
-
 PAGE = Path(__file__).resolve().parents[3] / "docs/src/how-to/from-etcd.md"
 HEADING = "Refusals at startup"
 
@@ -28,7 +26,9 @@ def kind_of(machine):
 def is_refusable(step, side):
     """Otherwise a server that refuses everything would pass."""
     match step:
-        case {"do": "put_back" | "new_disk", "part": "member"} | {"do": "put_back_one" | "place_snapshot"}:
+        case {"do": "put_back" | "new_disk", "part": "member"}:
+            return True
+        case {"do": "put_back_one" | "place_snapshot" | "delete_member_directory"}:
             return True
         case {"do": "restore", "wal": "left" | "emptied", "machines": machines}:
             return any("wal-dir" in machine.flags for machine in side.each(machines))
@@ -42,12 +42,12 @@ def is_refusable(step, side):
 def way_out(step):
     """The step that achieves what the refused one was meant to, or None if there is no mechanical one."""
     match step:
-        case {"do": "put_back"}:
+        case {"do": "put_back" | "new_disk"}:
             return step | {"part": "whole"}
-        case {"do": "new_disk"}:
-            return step | {"part": "whole", "is_copied": True}
-        case {"do": "place_snapshot"}:
-            return differences.for_etcd(step)
+        case {"do": "delete_member_directory"}:
+            return step | {"remove_stamp": True}
+        case {"do": "place_snapshot", "label": label, "machine": machine, "force": force}:
+            return {"do": "restore", "label": label, "machines": [machine], "force": force}
         case {"do": "restore"}:
             return step | {"wal": "replaced"}
         case {"do": "add"}:

@@ -122,21 +122,25 @@ def put_back_one(side, label, machine, part):
     side.start(side.after.members)
 
 
-def new_disk(side, machine, part, is_copied=False):
+def new_disk(side, machine, part):
     side.stop([machine])
     own = side.machines[machine]
-    old_disk = side.directory / "old-disk"
-    if not is_copied:
-        delete(old_disk)
+    old_disk = side.directory / f"old-disk{side.after.step_count}"
+    if not old_disk.exists():
         own.copy_to(old_disk)
     own.wipe("whole")
     own.copy_from(old_disk, part)
     side.start([machine])
 
 
-def delete_member_directory(side, machine):
+def delete_member_directory(side, machine, remove_stamp=False):
+    """Without --initial-cluster-state existing, with which the node would ask to join, as in `add`."""
     side.stop([machine])
-    side.machines[machine].wipe("member")
+    own = side.machines[machine]
+    own.wipe("member")
+    own.flags["initial-cluster-state"] = "new"
+    if remove_stamp:
+        (own.data / "member-stamp").unlink()
     side.start([machine])
 
 
@@ -263,6 +267,14 @@ def update(side, machine, stale_flags):
         own.flags["initial-advertise-peer-urls"] = urls[0]
         own.flags["initial-cluster"] = _initial_cluster(side.each(side.after.members))
     side.start([machine])
+
+
+def replace_learner(side, machine):
+    """Another way to move it to a new peer URL."""
+    remove(side, machine, stop_first=True)
+    own = side.machines[machine]
+    own.setup.peer_url = own.new_url()
+    add(side, machine, wipe="whole", learner=True)
 
 
 def _change_members(side, method, request, is_done):
