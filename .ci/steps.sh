@@ -122,9 +122,10 @@ step_fuzz() {
 
 # ---- Slow groups
 
-# Runs a real Kubernetes control plane on three nodes.
+# Runs a real Kubernetes control plane on three nodes, and two API servers that share a store.
 step_kubernetes() {
     with_tools tests/compat/kubernetes/run
+    with_tools tests/compat/kubernetes/share
 }
 
 # with_tools <script> [arguments...]: runs a script that installs third-party tools and tests the binary with them.
