@@ -17,7 +17,7 @@ start_used_etcd() {
 migrate() {
     swap TERM n1
     is_etcd || soon grep 'waiting for .* to bootstrap the cluster' n1.log || fail "the first node waits for the others"
-    # While clients watch, etcd takes 7 or 14 s to shut down, and serves nothing. That alone can cost a client its lock.
+    # While clients watch, etcd takes 7 or 14 s to shut down, which alone can exceed Patroni's `retry_timeout`.
     swap KILL n2 n3
     step "the members are migrated in place" soon etcdctl endpoint health
 }
@@ -25,7 +25,7 @@ migrate() {
 # The caller must not write to the store meanwhile, because the snapshot would lack those writes.
 go_back() {
     "$etcd35/etcdctl" --endpoints "${api[n2]}" snapshot save back.db >save.log 2>&1 || fail "a snapshot is saved"
-    stop_members KILL
+    if is_etcd; then stop_members KILL; else stop_members TERM; fi
     # etcdutl derives the cluster id from the token and the peer URLs, and resets the term. With the first token, the
     # term would fall under the same cluster id, and Patroni would reject every member.
     cluster_token="${RESTORE_TOKEN:-restored}"
