@@ -14,6 +14,9 @@ def for_etcd(step, layout):
         # etcd replays the old WAL over the restored database. Quorate never does.
         case {"do": "restore", "wal": "left"}:
             return step | {"wal": "replaced"}
+        # Without a WAL, etcd replaces the restored members by those of its flags. Quorate keeps those of the data.
+        case {"do": "restore", "wal": "emptied", "default_url": True}:
+            return step | {"wal": "replaced"}
         # etcd serves the snapshot, but skips all writes until its new log reaches the snapshot's index.
         case {"do": "place_snapshot", "label": label, "machine": machine, "force": force}:
             return {"do": "restore", "label": label, "machines": [machine], "force": force}
@@ -33,6 +36,21 @@ def adjust_force_flag(setup, runs_quorate, member_count):
     """
     if member_count > 1 and not (runs_quorate and setup.has_forced):
         setup.flags.pop("force-new-cluster", None)
+
+
+def rearm_force_flag(side, machine):
+    """Quorate forces again only after a start without the flag. It has to log that, and the operator then complies."""
+    if not {"--dialect=etcd", "--force-new-cluster=true"} <= set(machine.process.args):
+        return
+    machine.flags["force-new-cluster"] = "true"
+    machine.setup.has_forced = True
+    side.start([machine.name])
+    side.wait("the log has the way out", lambda: "after a start without it" in machine.log())
+    side.stop([machine.name])
+    del machine.flags["force-new-cluster"]
+    side.start([machine.name])
+    side.wait("a start without the flag", lambda: machine.call("maintenance/status"))
+    side.stop([machine.name])
 
 
 def flags_at_start(setup):

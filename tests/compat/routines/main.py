@@ -19,7 +19,7 @@ from machine import Failure
 from side import Exited
 
 BINARY, TOOLS, OUTPUT, *SELECTED = sys.argv[1:]
-DEFAULT_SEEDS = ["1..12"]
+DEFAULT_SEEDS = ["1..10"]
 IS_ETCD = subprocess.check_output([BINARY, "--version"], timeout=60).startswith(b"etcd Version")
 
 

@@ -6,6 +6,7 @@ A routine that has a way out (see refusals.py) can run a second time after Quora
 import shutil
 from copy import deepcopy
 
+import differences
 import workload
 from machine import as_arguments, copy_tree, delete, run
 
@@ -88,6 +89,7 @@ def force(side, machine, signal, leave_flag):
     # This commits etcd's database. A forced etcd drops the entries that neither it nor the WAL records as committed.
     side.wait("a hash", lambda: survivor.call("maintenance/hash", timeout_s=10))
     side.stop_all(signal)
+    differences.rearm_force_flag(side, survivor)
     _set_force_flag(survivor, True)
     side.start([machine])
     if not leave_flag:
