@@ -72,7 +72,8 @@ impl Import {
     pub fn store(&self) -> BTreeMap<Bytes, Bytes> {
         let mut rows = BTreeMap::new();
         RevisionCounter { revision: self.revision.unsigned_abs(), ..RevisionCounter::default() }.write(&mut rows);
-        state::start_history(&mut rows).claim(&mut rows, self.cluster, false);
+        state::start_history(&mut rows);
+        state::bind(&mut rows, self.cluster);
         rows
     }
 

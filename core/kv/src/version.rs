@@ -18,5 +18,6 @@ pub const V5_ONE_PUT_ENCODING: u32 = 5;
 /// Machine version 6 added what a migration from etcd needs.
 pub const V6_ETCD_MIGRATION: u32 = 6;
 /// Machine version 7 made a batch of writes perform the background work that it causes, lets a compaction drop the
-/// values that a large compacted revision replaced, and scales the work budget of transactions with many operations.
+/// values that a large compacted revision replaced, scales the work budget of transactions with many operations, and
+/// lets a watch start at the revision to which a restore has jumped.
 pub const V7_COMPACTION_PACE: u32 = 7;

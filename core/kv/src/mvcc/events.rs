@@ -66,12 +66,14 @@ pub fn compacted(state: &(impl StateRef + ?Sized)) -> u64 {
 }
 
 /// The first revision from which no event is missing. A compaction keeps the events of its revision, but the history's
-/// first revision has none. Only a store that was empty then has lost nothing; checking that may scan all keys.
+/// first revision has none. Nothing is lost if the revision has jumped there, or if the store was empty then; checking
+/// the latter may scan all keys.
 pub fn first_event_revision(state: &(impl StateRef + ?Sized)) -> u64 {
     let compacted_at = compacted(state);
     let is_pending =
         || pending_deletes(state, compacted_at).first().is_some_and(|pending| pending.revision == compacted_at);
-    if HistoryEntry::first_of(state, compacted_at).is_some() || is_pending() {
+    let has_rows = HistoryEntry::first_of(state, compacted_at).is_some();
+    if has_rows || state::is_complete(state, compacted_at) || is_pending() {
         return compacted_at;
     }
     let mut was_empty = compacted_at <= 1;
@@ -172,11 +174,12 @@ impl UnreadEvent {
         // Copy the key, so that the previous value is retained only if it was requested.
         let key = Bytes::copy_from_slice(&key);
         let previous = match before {
-            Previous::Record(record) if prev_kv => Some(record),
+            // As in etcd, this is the value before the revision, which may have changed the key already.
+            Previous::Record(_) if prev_kv => history::record_as_of(state, at.main.saturating_sub(1), before),
             _ => None,
         };
         let known = || later.map_or_else(|| history::latest(state, &key), |later| history::replaced_at(state, later));
-        let record = if deletes { None } else { Some(history::record_as_of(state, at.main, known())?) };
+        let record = if deletes { None } else { Some(history::written_at(state, at, known())?) };
         Some(Self { key, revision: at.main, record, previous })
     }
 

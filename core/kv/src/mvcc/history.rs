@@ -185,3 +185,18 @@ pub(crate) fn last_change(state: &(impl StateRef + ?Sized), revision: u64, now: 
 pub(crate) fn record_as_of(state: &(impl StateRef + ?Sized), revision: u64, now: Previous) -> Option<Record> {
     if let Previous::Record(record) = last_change(state, revision, now) { Some(record) } else { None }
 }
+
+/// The record that a put has written, found from a later record or tombstone of its key. In a history from etcd, one
+/// revision can change a key several times.
+pub(crate) fn written_at(state: &(impl StateRef + ?Sized), put: Revision, later: Previous) -> Option<Record> {
+    let mut known = last_change(state, put.main, later);
+    loop {
+        known = match known {
+            Previous::Record(Record { at, .. }) | Previous::Deleted(Tombstone { at, .. }) if at > put => {
+                replaced_at(state, at)
+            }
+            Previous::Record(record) => return Some(record),
+            _ => return None,
+        };
+    }
+}

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! 'm' "cluster"     the cluster's id, u64; or, from machine version 6 on, 0 u64 | 1 u8: see `bind_to_next_cluster`
+//! 'm' "complete"    a revision that lacks no event although the history starts there, u64; from machine version 7 on
 //! 'm' "early"       the revision of a compaction at 0 or 1, which removes nothing, u8
 //! 'm' "compacted"   the compacted revision, u64 | the first revision that may still have rows, u64 |
 //!                   RetentionDue, 3 x u64 | the Quota, if there is one
@@ -15,9 +16,10 @@ use quorate_core::{StateMut, StateRef, probe};
 use crate::members::MemberRegistry;
 use crate::quota::Quota;
 use crate::rows::{RevisionCounter, nanos, revision};
-use crate::{KvError, KvResult};
+use crate::{KvError, KvResult, V7_COMPACTION_PACE};
 
 pub(crate) const HISTORY_STATE: &[u8] = b"mcompacted";
+const COMPLETE: &[u8] = b"mcomplete";
 const EARLY: &[u8] = b"mearly";
 const CLUSTER: &[u8] = b"mcluster";
 const NEXT_CLUSTER: &[u8] = &[0, 0, 0, 0, 0, 0, 0, 0, 1];
@@ -71,7 +73,7 @@ impl HistoryState {
     /// resume from a revision of that cluster.
     ///
     /// Without a cluster id, a store that `is_restored` is foreign: its history may have started after the backup.
-    pub(crate) fn claim(mut self, state: &mut dyn StateMut, id: u64, is_restored: bool) {
+    pub(crate) fn claim(mut self, state: &mut dyn StateMut, version: u32, id: u64, is_restored: bool) {
         let stored = state.get(CLUSTER);
         let before = stored.clone().and_then(|mut stored| stored.try_get_u64_le().ok());
         if before.map_or(is_restored, |before| before != id) && stored.as_deref() != Some(NEXT_CLUSTER) {
@@ -80,6 +82,9 @@ impl HistoryState {
             let revision = current.revision + SKIPPED_BY_NEW_CLUSTER;
             RevisionCounter { revision, ..current }.write(state);
             self.compacted = revision;
+            if version >= V7_COMPACTION_PACE {
+                mark_complete(state, revision);
+            }
             MemberRegistry::forget(state, &mut self.quota);
             self.write(state);
         }
@@ -120,6 +125,16 @@ pub(crate) fn compact_early(state: &mut dyn StateMut, revision: i64) -> bool {
         state.put(Bytes::from_static(EARLY), vec![u8::from(revision == 1)].into());
     }
     is_early
+}
+
+/// Records that the history has all events of its first revision, even if it has no row there.
+pub(crate) fn mark_complete(state: &mut dyn StateMut, revision: u64) {
+    state.put(Bytes::from_static(COMPLETE), Bytes::copy_from_slice(&revision.to_le_bytes()));
+}
+
+/// Whether [`mark_complete`] has recorded this revision.
+pub(crate) fn is_complete(state: &(impl StateRef + ?Sized), revision: u64) -> bool {
+    state.get(COMPLETE).is_some_and(|stored| stored[..] == revision.to_le_bytes())
 }
 
 /// The cluster whose history the store keeps.

@@ -18,6 +18,8 @@ pub(crate) const HISTORY_VERSION: u32 = 1;
 const RAW_VALUES_VERSION: u32 = 2;
 /// The machine version from which a transaction reports a put's missing key before its missing lease.
 const KEY_FIRST_VERSION: u32 = 6;
+/// From this version on, a watch can start at the revision to which a restore has jumped.
+const WATCHABLE_JUMP_VERSION: u32 = 7;
 
 impl State {
     pub(super) fn execute_kv(&mut self, context: &Context, request: &KvRequest) -> Result<KvResponse, Rejection> {
@@ -47,7 +49,7 @@ impl State {
     }
 
     /// Starts the history, or takes over that of another cluster. Revision 0 means "now" to clients, so it is skipped.
-    pub(crate) fn init(&mut self, _context: &Context, cluster: u64) {
+    pub(crate) fn init(&mut self, context: &Context, cluster: u64) {
         let mvcc = &mut self.mvcc;
         if mvcc.cluster.replace(cluster) == Some(cluster) {
             return;
@@ -57,7 +59,9 @@ impl State {
             mvcc.revision = mvcc.revision.max(1) + RESTORE_JUMP;
             self.cluster = Cluster::default();
         }
-        mvcc.began = mvcc.revision;
+        // The revision of a jump has no events, so none is missing.
+        let is_complete = mvcc.is_restored && context.version >= WATCHABLE_JUMP_VERSION;
+        mvcc.began = mvcc.revision - i64::from(is_complete);
         mvcc.revision = mvcc.revision.max(1);
         mvcc.compacted = mvcc.revision;
     }
