@@ -24,6 +24,8 @@ pub(crate) struct PeerTls {
     own: TlsReloader<PeerTlsConfigs>,
     /// Set if the node dials with another certificate.
     peer_client: Option<TlsReloader<PeerTlsConfigs>>,
+    /// Whether that was a client certificate at startup. A reloaded file must not open the peer port to clients.
+    dials_as_client: bool,
 }
 
 #[derive(Clone)]
@@ -40,18 +42,19 @@ impl PeerTls {
             return Err(TlsError(why.to_owned()));
         }
         let Some(pair) = &files.peer_client else {
-            return Ok(Self { own: load(TlsPaths::of(files, CertUsage::Peer))?, peer_client: None });
+            let own = load(TlsPaths::of(files, CertUsage::Peer))?;
+            return Ok(Self { own, peer_client: None, dials_as_client: false });
         };
         let own = load(TlsPaths::of(files, CertUsage::Server))?;
         let peer_client = load(TlsPaths { own: Some(pair.clone()), ..TlsPaths::of(files, CertUsage::Client) })?;
-        let tls = Self { own, peer_client: Some(peer_client) };
-        if tls.dials_as_client() && AllowedNames::of(files).allows_all() {
+        let dials_as_client = peer_client.material().own.as_ref().is_some_and(|own| is_clients(&own.certificate));
+        if dials_as_client && AllowedNames::of(files).allows_all() {
             tracing::warn!(
                 "this node dials its peers with a client certificate, so it accepts every client certificate of their \
                  CAs as a peer's: use those CAs only for peers, or allow only the peers' common names"
             );
         }
-        Ok(tls)
+        Ok(Self { own, peer_client: Some(peer_client), dials_as_client })
     }
 
     pub(crate) fn server_config(&self) -> Arc<ServerConfig> {
@@ -72,7 +75,7 @@ impl PeerTls {
     /// One CA often signs for both nodes and clients, and only a node's certificate is valid for a server. That tells
     /// them apart, unless the nodes of this cluster dial with client certificates.
     pub(crate) fn admits(&self, certificate: &Certificate) -> bool {
-        !is_clients(certificate) || self.dials_as_client()
+        !is_clients(certificate) || self.dials_as_client
     }
 
     /// Converts a TLS error of a dialled connection into a readable `PermissionDenied` error, and returns others
@@ -88,11 +91,6 @@ impl PeerTls {
 
     fn dialling(&self) -> &TlsReloader<PeerTlsConfigs> {
         self.peer_client.as_ref().unwrap_or(&self.own)
-    }
-
-    fn dials_as_client(&self) -> bool {
-        let Some(peer_client) = &self.peer_client else { return false };
-        peer_client.material().own.as_ref().is_some_and(|own| is_clients(&own.certificate))
     }
 }
 
