@@ -11,7 +11,9 @@ use std::sync::Arc;
 
 use quorate_core::{ClusterId, Context, LogId, Membership, StateMachine};
 use quorate_kv::api::{PutRequest, RangeRequest};
-use quorate_kv::etcd::{EtcdDirectory, EtcdSetup, EtcdSnapshot, OwnData, Revisions, Scratch, StagedState};
+use quorate_kv::etcd::{
+    EtcdDirectory, EtcdSetup, EtcdSnapshot, MigrationMode, OwnData, Revisions, Scratch, StagedState,
+};
 use quorate_kv::{Kv, KvCommand};
 
 use self::fixture::{Rows, WalBuilder, database, rows_of};
@@ -67,10 +69,16 @@ pub fn etcd_files(data: &[u8]) {
         files[0].1[at] = input.u8();
     }
     let directory = EtcdDirectory::new(MemoryDisk::default().with(files), Path::new("/data"), None);
-    if let Ok(EtcdSetup::Migrate(member)) = directory.prepare(true, OwnData::None, &|| Ok(()))
-        && let Ok((staged, ..)) = member.convert(ClusterId(1), &Membership::default(), [0; 32], &scratch)
+    drop(directory.survey());
+    let mode = MigrationMode { may_migrate: true, is_forced: false };
+    if let Ok(EtcdSetup::Migrate(member)) = directory.prepare(mode, OwnData::None, &|_| Ok(()))
+        && let Ok(committed) = member.committed_state([0; 32], &scratch)
+        && let Ok(digest) = committed.digest()
+        && let Ok(comparison) = committed.compare(&digest, &[("b".to_owned(), digest.clone())].into())
+        && let Ok(migrated) = member.complete(committed, ClusterId(1), &Membership::default())
     {
-        check(staged);
+        assert!(comparison.differences.is_empty(), "a state equals itself");
+        check(migrated.state);
     }
 }
 

@@ -153,10 +153,10 @@ pub use transport::TransportConfig;
 #[allow(missing_docs, reason = "each item is documented at its definition")]
 pub mod inside {
     pub use crate::disk::jobs::{Jobs, JobsStopped};
-    pub use crate::node::inspect::{discard_data_on, has_data, has_data_on, inspect_on};
+    pub use crate::node::inspect::{discard_data_on, has_data, has_data_on, inspect_on, is_node_file};
     pub use crate::node::{
-        BackupPieces, FanoutError, InitialData, SlowForwarded, Stopwatch, WriteTimes, read_bootstrap, read_pieces,
-        restore_copy_on, restore_on,
+        BackupPieces, FanoutError, InitialCopy, InitialData, SlowForwarded, Stopwatch, WriteTimes, check_peer_security,
+        read_bootstrap, read_pieces, restore_copy_on, restore_on,
     };
     pub use crate::platform::{DynDisk, DynNet, DynPlatform, DynWake, Moment, Platform, RowMeter, Runtime, Spawner};
     pub use crate::sync::lock;

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! 'm' "cutover"   empty; present until the cutover
-//! 'm' "etcd"      the id of the migrated cluster u64 | etcd's id of that cluster u64
+//! 'm' "etcd"      the id of the migrated cluster u64 | etcd's id of that cluster u64 | etcd's last term u64 |
+//!                 etcd's last index u64. The release 3feb572 wrote only the ids
 //! ```
 //!
 //! Until the cutover the store has not changed since etcd stopped, so the members can go back to etcd's files. The
@@ -12,7 +13,7 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use quorate_core::{StateMut, StateRef};
+use quorate_core::{LogId, StateMut, StateRef};
 
 use crate::lease::expiry;
 
@@ -34,15 +35,43 @@ impl Cutover {
     }
 }
 
-/// The cluster id that etcd's clients see: etcd's, if this cluster was migrated from it in place.
-pub fn public_cluster_id(state: &(impl StateRef + ?Sized), cluster: u64) -> u64 {
-    let migrated = |mut ids: Bytes| (ids.try_get_u64_le().ok()? == cluster).then(|| ids.try_get_u64_le().ok())?;
-    state.get(ETCD_CLUSTER).and_then(migrated).unwrap_or(cluster)
+/// The etcd cluster that a migrated cluster continues, as far as its clients can tell.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EtcdOrigin {
+    /// etcd's id of the cluster.
+    pub cluster_id: u64,
+    /// The last entry of etcd's log; `None` if it was not recorded.
+    pub last: Option<LogId>,
 }
 
-pub(crate) fn begin(state: &mut dyn StateMut, cluster: u64, etcd_cluster: u64) {
+impl EtcdOrigin {
+    /// `None` unless `cluster` itself was migrated. A restored or forced cluster continues nothing.
+    pub fn read(state: &(impl StateRef + ?Sized), cluster: u64) -> Option<Self> {
+        let mut row = state.get(ETCD_CLUSTER)?;
+        let mut next = || row.try_get_u64_le().ok();
+        if next()? != cluster {
+            return None;
+        }
+        let cluster_id = next()?;
+        let last = next().zip(next()).map(|(term, index)| LogId::new(term, index));
+        Some(Self { cluster_id, last })
+    }
+
+    pub(crate) fn write(self, state: &mut dyn StateMut, cluster: u64) {
+        let last = self.last.into_iter().flat_map(|last| [last.term, last.index]);
+        let words = [cluster, self.cluster_id].into_iter().chain(last);
+        state.put(Bytes::from_static(ETCD_CLUSTER), words.flat_map(u64::to_le_bytes).collect());
+    }
+}
+
+/// The cluster id that etcd's clients see: etcd's, if this cluster was migrated from it in place.
+pub fn public_cluster_id(state: &(impl StateRef + ?Sized), cluster: u64) -> u64 {
+    EtcdOrigin::read(state, cluster).map_or(cluster, |origin| origin.cluster_id)
+}
+
+pub(crate) fn begin(state: &mut dyn StateMut) {
     state.put(Bytes::from_static(PENDING), Bytes::new());
-    state.put(Bytes::from_static(ETCD_CLUSTER), [cluster, etcd_cluster].map(u64::to_le_bytes).concat().into());
     expiry::suspend(state);
 }
 

@@ -84,6 +84,8 @@ mod version;
 
 pub use self::backup::LastBackup;
 pub use self::command::{Condition, KvCommand, KvOutcome, KvResponse, Malformed, PutCommand};
+#[doc(hidden)]
+pub use self::cutover::EtcdOrigin;
 pub use self::cutover::{Cutover, public_cluster_id};
 pub use self::document::{DEPTH_MAX, Document, NotJson};
 pub use self::error::{KvError, KvResult};

@@ -1,5 +1,6 @@
 //! Bootstrap from existing data: every listed node has a copy of it, such as a restored backup.
 
+use bytes::Bytes;
 use prost::Message;
 
 use super::InitialCluster;
@@ -35,6 +36,16 @@ pub struct CopyAnnouncement {
     /// The node's copy.
     #[prost(message, optional, tag = "31")]
     pub copy: Option<DataCopy>,
+}
+
+/// The field that a node appends to its [`Announcement`](super::Announcement) message if copies can differ although
+/// they have the same id. No node makes a promise before it has compared its copy with all digests.
+#[doc(hidden)]
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct CopyDigestAnnouncement {
+    /// Describes the content of the node's copy. Only the owner of the data can read it.
+    #[prost(bytes = "bytes", tag = "32")]
+    pub digest: Bytes,
 }
 
 /// The record of a backup that was restored on every listed node. It fixes the list: a node that started with a

@@ -61,6 +61,8 @@ pub struct Bootstrap {
     join_peer: Option<(String, ClusterId)>,
     /// The copies of the initial data by name, including this node's. Empty if this node has none.
     copies: BTreeMap<String, DataCopy>,
+    /// Whether this node still has to compare its copy with the others.
+    awaits_comparison: bool,
 }
 
 impl Bootstrap {
@@ -125,6 +127,7 @@ impl Bootstrap {
             grace_end: grace,
             bootstrapped: None,
             join_peer: None,
+            awaits_comparison: false,
         };
         bootstrap.on_persisted(saved);
         Ok(bootstrap)
@@ -161,6 +164,12 @@ impl Bootstrap {
         if self.has_copy() {
             self.copies.insert(listed.to_owned(), copy);
         }
+    }
+
+    /// While this is set, the node makes no promise. All listed nodes must promise, so no cluster forms.
+    #[doc(hidden)]
+    pub fn set_awaits_comparison(&mut self, awaits_comparison: bool) {
+        self.awaits_comparison = awaits_comparison;
     }
 
     fn has_copy(&self) -> bool {
@@ -256,7 +265,9 @@ impl Bootstrap {
         if let Some((peer, cluster)) = self.join_peer.clone() {
             return Decision::Join { peer, cluster };
         }
-        if let Some(promise) = self.next_promise() {
+        if !self.awaits_comparison
+            && let Some(promise) = self.next_promise()
+        {
             return Decision::Keep(promise);
         }
         let missing = self.peers().map(|(name, _)| name).filter(|name| !self.present.contains(*name));

@@ -72,6 +72,8 @@ use crate::process::Promises;
 use crate::types::{ClusterId, LogId};
 
 pub use claim::{Claim, Doubt};
+#[doc(hidden)]
+pub use copy::CopyDigestAnnouncement;
 pub use copy::{CopyAnnouncement, DataCopy, RESTORED_FILE_NAME, RestoredCopy};
 pub use decide::{Bootstrap, Decision};
 pub use force::{Forcing, forcing};
@@ -303,6 +305,9 @@ pub enum BootstrapError {
          migrate all members of one cluster"
     )]
     OtherData(String),
+    /// The copies of the initial data differ, or cannot be compared. The text says what to do.
+    #[error("{0}")]
+    CopiesDiffer(String),
     /// This node has initial data, but a listed peer already belongs to a cluster.
     #[error(
         "peer {peer:?} already belongs to cluster {cluster}, and this node has restored or migrated data for a new \

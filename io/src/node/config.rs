@@ -281,7 +281,7 @@ impl NodeConfig {
             return Err(StartError::Config(error));
         }
         if let Some(data) = &self.initial_data {
-            self.initial_cluster = data.list.clone();
+            self.initial_cluster = data.list_with_name(&self.name);
             self.initial_state = InitialState::New;
             self.begins_alone = false;
             self.join = Vec::new();

@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_core::bootstrap::{Announcement, CopyAnnouncement, DataCopy};
+use quorate_core::bootstrap::Announcement;
 use quorate_core::wire::{LeaderHint, MemberAction, MemberRequest, Reason, RejectCode, Request, Response, WriteError};
 use quorate_core::{ClusterId, LogId, Member, NodeId};
 
+use super::initial_data::AnnouncedCopy;
 use super::pauses::PauseMeter;
 use super::{NodeConfig, StartError, StopError, Storage};
 use crate::disk::jobs::Jobs;
@@ -117,10 +118,10 @@ impl NodeContext {
         to: &PeerTarget,
         own: Bytes,
         timeout: Duration,
-    ) -> Result<(Announcement, Option<DataCopy>), PingError> {
+    ) -> Result<(Announcement, AnnouncedCopy), PingError> {
         match self.transport.call(to, &Request::Bootstrap(own), timeout).await? {
             Response::Bootstrap(bytes) => {
-                let both = Announcement::decode(&*bytes).and_then(|it| Ok((it, CopyAnnouncement::decode(bytes)?.copy)));
+                let both = Announcement::decode(&*bytes).and_then(|it| Ok((it, AnnouncedCopy::decode(bytes)?)));
                 both.map_err(|e| PingError::Malformed(e.to_string()))
             }
             _ => Err(PingError::Malformed(UNEXPECTED_RESPONSE.to_owned())),

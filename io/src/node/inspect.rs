@@ -19,6 +19,8 @@ use crate::platform::DynDisk;
 use crate::raft::log_store::scan_dir;
 use crate::store::{StoreError, open};
 
+const STORE_DIR: &str = "store";
+
 /// What [`inspect`] found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inspection {
@@ -62,19 +64,24 @@ fn is_data(name: &str) -> bool {
     files.contains(&name) || name == bootstrap::RESTORED_FILE_NAME || parse_segment_name(name).is_some()
 }
 
+/// Whether an entry of a data directory is part of a node's data. The lock and the reserve are not.
+pub fn is_node_file(name: &str) -> bool {
+    let others = [STORE_DIR, PROMISE_FILE_NAME, admission::FILE_NAME, RESTORED_BACKUP];
+    is_data(name) || others.contains(&name) || parse_spare_name(name).is_some()
+}
+
 /// Durably removes a node's data from a directory, and leaves the files of other programs. It can be repeated after a
 /// crash. No node may be running there.
 ///
 /// # Errors
 /// A disk error.
 pub fn discard_data_on(disk: &DynDisk, dir: &Path) -> io::Result<()> {
-    let others = [PROMISE_FILE_NAME, admission::FILE_NAME, RESTORED_BACKUP];
     for name in disk.list(dir)? {
         let path = dir.join(&name);
-        if name == "store" {
+        if name == STORE_DIR {
             disk.list(&path)?.iter().try_for_each(|name| disk.remove(&path.join(name)))?;
             disk.sync_dir(&path)?;
-        } else if is_data(&name) || others.contains(&&*name) || parse_spare_name(&name).is_some() {
+        } else if is_node_file(&name) {
             disk.remove(&path)?;
         }
     }

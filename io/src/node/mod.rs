@@ -65,12 +65,12 @@ pub use defragment::DefragmentError;
 pub use error::{StartError, StopError, exit_code};
 pub use fanout::FanoutError;
 pub(crate) use initial_data::RESTORED_BACKUP;
-pub use initial_data::{BackupPieces, InitialData, read_pieces};
+pub use initial_data::{BackupPieces, InitialCopy, InitialData, read_pieces};
 pub use leadership::Fence;
 pub use members::{MemberError, NewMember};
 pub use metrics::{Metrics, PeerMetrics};
 pub(crate) use on_tokio::RealDisk;
-pub use on_tokio::{restore, restore_with_layout};
+pub use on_tokio::{check_peer_security, restore, restore_with_layout};
 pub use reads::Applied;
 pub(crate) use start::directory::RESTORE_MARKER;
 pub use status::{ClusterStatus, Health, Leadership, LeadershipWatch};
@@ -189,6 +189,12 @@ impl<P: Platform> Node<P> {
     /// The address on which this node listens for peers, with the actual port if 0 was requested.
     pub fn peer_addr(&self) -> String {
         self.inner.ctx.peer_addr()
+    }
+
+    /// Also tries these addresses for a member that does not respond at its own.
+    #[doc(hidden)]
+    pub fn add_peer_hint(&self, member: NodeId, addrs: &[String]) {
+        self.inner.ctx.transport.add_hint(Some(member), addrs);
     }
 
     /// Sets or replaces the handler for fanout queries on `topic`. Its error is returned to the sender. The handler

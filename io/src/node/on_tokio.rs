@@ -95,6 +95,14 @@ fn start(config: NodeConfig, machine: Arc<dyn StateMachine>) -> BoxFuture<'stati
     })
 }
 
+/// Checks the peer certificate as a start does.
+///
+/// # Errors
+/// The node would not start.
+pub fn check_peer_security(config: &NodeConfig) -> Result<(), StartError> {
+    peer_security(&config.clone().with_defaults()?).map(drop)
+}
+
 fn peer_security(config: &NodeConfig) -> Result<Protection, StartError> {
     let protection = Protection::new(config.peer_tls.as_ref(), config.peer_token.clone(), config.peer_mode);
     let protection = protection.map_err(|error| StartError::Config(format!("TLS between peers: {error}")))?;

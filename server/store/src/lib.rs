@@ -91,7 +91,7 @@ pub mod inside {
     pub use crate::http::{ByteStream, StreamServer};
     #[cfg(feature = "api")]
     pub use crate::lifecycle::listeners::{Endpoint, ListenerConfig, ListenerKind, ListenerTls};
-    pub use crate::lifecycle::{BindError, Bound, Settings};
+    pub use crate::lifecycle::{BindError, Bound, DirectoryReport, LocalChecks, Settings};
     pub use crate::migration::Migration;
     pub use crate::observability::log_level::{LogLevelControl, register_log_level};
     pub use crate::service::memory::{LIMIT_MIB_MIN, default_limit as default_memory_limit, scale_to_memory};

@@ -24,6 +24,16 @@ fn a_migration_after_a_rollback_has_etcds_later_writes() {
 }
 
 #[test]
+fn a_survivor_can_be_forced_at_any_stage_of_its_migration() {
+    check(&["rollback", "forced"], &["migrations from etcd that a write completed"]);
+}
+
+#[test]
+fn members_that_have_diverged_are_not_migrated() {
+    check(&["diverged"], &["migrations from etcd that a write completed"]);
+}
+
+#[test]
 fn a_lease_of_etcd_expires_although_nobody_writes() {
     check(&["etcd-lease", "read-only"], &["migrations from etcd that a lease completed"]);
 }
@@ -49,7 +59,8 @@ fn check(variants: &[&str], goals: &[&str]) {
 }
 
 fn variants_of(plan: &RunPlan) -> Vec<&str> {
-    let is_variant = |word: &&str| ["backup", "other-backup", "rollback", "etcd-lease", "read-only"].contains(word);
+    let variants = ["backup", "other-backup", "rollback", "forced", "diverged", "etcd-lease", "read-only"];
+    let is_variant = |word: &&str| variants.contains(word);
     plan.workload.api.split_whitespace().filter(is_variant).collect()
 }
 

@@ -321,3 +321,52 @@ fn no_dialect_starts_on_the_data_of_another_system() {
         }
     }
 }
+
+#[test]
+fn a_changed_member_directory_is_never_ignored() {
+    let directory = TestDir::new("etcd-member-directory");
+    let [client, peer] = std::array::from_fn(|_| free_port());
+    let data = directory.path().join("a.etcd");
+    let marker = data.join("member/snap/db");
+    let start = |flags: &[&str], words: &str| {
+        let mut command = etcd(&directory, "a", &[client], &[peer]);
+        command.args(flags);
+        let log = directory.path().join("a.log");
+        drop(fs::remove_file(&log));
+        let node = Process::start(command, &log);
+        wait_log(&node, words);
+        node
+    };
+    let refuses = |words: &str| assert_eq!(start(&[], words).wait().code(), Some(1), "{words}");
+    let serves_the_key = |flags: &[&str]| {
+        let mut node = start(flags, READY);
+        assert_eq!(http::get(client, "/kv/k").expect("it serves").status, 200);
+        node.kill();
+    };
+    let mut node = start(&[], READY);
+    kv::Client::new(client, DEADLINE).put("k", "1").done().expect("it is ready");
+    node.kill();
+    let cold_copy = fs::read(&marker).expect("there is a marker");
+    let mut node = start(&[], READY);
+    let hot_copy = fs::read(&marker).expect("there is a marker");
+    node.signal(Signal::TERM);
+    assert_eq!(node.wait().code(), Some(0));
+
+    for copy in [cold_copy, hot_copy] {
+        fs::write(&marker, copy).expect("the directory is writable");
+        refuses("member/ was replaced by a copy");
+    }
+    fs::write(&marker, "a snapshot").expect("the directory is writable");
+    refuses("member/ was replaced by files of etcd");
+    fs::remove_dir_all(data.join("member")).expect("the directory is writable");
+    refuses("member/ was deleted");
+    // This is also the directory of an earlier release.
+    fs::remove_file(data.join("member-stamp")).expect("the message names this file");
+    serves_the_key(&[]);
+
+    fs::create_dir(directory.path().join("new")).expect("the directory is writable");
+    fs::rename(data.join("member"), directory.path().join("new/member")).expect("the directory is writable");
+    assert_eq!(start(&["--data-dir=new"], "that node's data is missing").wait().code(), Some(1));
+    start(&["--initial-cluster-state=existing"], "waits for `etcdctl member add`").kill();
+    serves_the_key(&["--data-dir=a.etcd/set-aside-1"]);
+}

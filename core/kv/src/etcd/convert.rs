@@ -30,7 +30,7 @@ const VALUE_FIELD: u64 = 5;
 /// etcd's default limit on a request.
 const REQUEST_BYTES_MAX: usize = 1536 << 10;
 /// The cluster that a converted state belongs to until it is restored: a snapshot has no cluster id.
-const UNKNOWN_CLUSTER: u64 = 1;
+pub(super) const UNKNOWN_CLUSTER: u64 = 1;
 /// The newest schema that is known.
 const STORAGE_VERSION_MAX: (u32, u32) = (3, 7);
 
@@ -62,6 +62,8 @@ pub struct Summary {
     pub users: u64,
     /// The users whose passwords were set in Quorate, so that etcd cannot verify them.
     pub argon2_users: Vec<String>,
+    /// The users and roles whose names are not UTF-8, by their [new names](schema::name).
+    pub renamed: Vec<String>,
     /// The number of roles.
     pub roles: u64,
     /// Whether authentication is enabled.
@@ -71,10 +73,24 @@ pub struct Summary {
 }
 
 impl Summary {
+    /// A warning if users or roles have new names.
+    pub fn renaming(&self) -> Option<String> {
+        (!self.renamed.is_empty()).then(|| renaming(&self.renamed))
+    }
+
     /// Counts a live key whose name and value have `bytes` together.
     pub fn count_key(&mut self, bytes: usize) {
         self.keys += 1;
         self.large_keys += u64::from(bytes > REQUEST_BYTES_MAX);
+    }
+
+    /// The name of a stored user or role. It is recorded if it has changed.
+    fn name(&mut self, stored: &[u8]) -> String {
+        let name = schema::name(stored);
+        if name.as_bytes() != stored {
+            self.renamed.push(name.clone());
+        }
+        name
     }
 }
 
@@ -104,7 +120,7 @@ impl<'a> Conversion<'a> {
         secret: [u8; 32],
         scratch: &Scratch,
     ) -> EtcdResult<(StagedState, Summary)> {
-        check_schema(db)?;
+        storage_version(db)?;
         let compacted = compacted(db)?;
         let auth = auth_status(db)?;
         let summary = Summary {
@@ -137,7 +153,11 @@ impl<'a> Conversion<'a> {
         history.write(&mut staged);
         match revisions {
             Revisions::Jump => state::bind(&mut staged, UNKNOWN_CLUSTER),
-            Revisions::Keep => state::bind_to_next_cluster(&mut staged),
+            Revisions::Keep => {
+                state::bind_to_next_cluster(&mut staged);
+                // etcd serves a watch from its compacted revision, even after `--bump-revision`.
+                state::mark_complete(&mut staged, history.compacted);
+            }
         }
         if let Some(early @ ..=1) = compacted {
             state::compact_early(&mut staged, early.cast_signed());
@@ -246,7 +266,10 @@ impl<'a> Conversion<'a> {
 
     fn add_users(&mut self, auth: AuthStatus, secret: [u8; 32]) -> EtcdResult<()> {
         self.db.each(schema::USERS, &mut |entry| {
-            let UserProto { name, password_hash, mut roles, options } = schema::decode("a user", entry.value)?;
+            let UserProto { name, password_hash, roles, options } = schema::decode("a user", entry.value)?;
+            let name = self.summary.name(&name);
+            let password_hash = String::from_utf8_lossy(&password_hash).into_owned();
+            let mut roles: Vec<_> = roles.iter().map(|role| schema::name(role)).collect();
             roles.sort();
             roles.dedup();
             let user = User {
@@ -269,6 +292,7 @@ impl<'a> Conversion<'a> {
     fn add_roles(&mut self) -> EtcdResult<()> {
         self.db.each(schema::ROLES, &mut |entry| {
             let RoleProto { name, mut permissions } = schema::decode("a role", entry.value)?;
+            let name = self.summary.name(&name);
             // Older versions of etcd accept an invalid permission, such as one with an empty key. It grants nothing.
             permissions.retain(Permission::is_valid);
             permissions.sort_by(|one, other| (&one.key, &one.range_end).cmp(&(&other.key, &other.range_end)));
@@ -288,15 +312,25 @@ impl<'a> Conversion<'a> {
     }
 }
 
-fn check_schema(db: &BoltReader) -> EtcdResult<()> {
+/// The warning about users and roles with these new names.
+pub(super) fn renaming(names: &[String]) -> String {
+    format!(
+        "some names of users or roles are not UTF-8, and their clients must use these names instead: {}",
+        names.join(", ")
+    )
+}
+
+/// The minor release whose schema the database has. `None` before etcd 3.6, which did not record it.
+pub(super) fn storage_version(db: &BoltReader) -> EtcdResult<Option<(u32, u32)>> {
     if !db.has_bucket(schema::KEY) || !db.has_bucket(schema::META) {
         return Err(corrupt("it is a bbolt database, but not etcd's: it lacks the buckets \"key\" and \"meta\""));
     }
-    let Some(version) = db.get(schema::META, schema::STORAGE_VERSION)? else { return Ok(()) };
+    let Some(version) = db.get(schema::META, schema::STORAGE_VERSION)? else { return Ok(None) };
     let version = String::from_utf8_lossy(&version);
     let mut parts = version.split('.').map(|part| part.parse().ok());
-    if parts.next().flatten().zip(parts.next().flatten()).is_some_and(|version| version <= STORAGE_VERSION_MAX) {
-        return Ok(());
+    let known = parts.next().flatten().zip(parts.next().flatten()).filter(|version| *version <= STORAGE_VERSION_MAX);
+    if known.is_some() {
+        return Ok(known);
     }
     Err(EtcdError::Unsupported(format!(
         "the database has the storage version {version:?}, and this binary reads up to 3.7; use a newer binary"
@@ -329,6 +363,7 @@ fn key_value(entry: &BoltEntry) -> EtcdResult<(KeyValue, Extent)> {
     let extent = value.map_or(Extent::default(), |(_, value)| Extent {
         offset: entry.offset + (value.as_ptr().addr() - entry.value.as_ptr().addr()) as u64,
         len: value.len() as u32,
+        crc: crc32c::crc32c(value),
     });
     if extent.len as usize == kv.value.len() { Ok((kv, extent)) } else { Err(corrupt("a key's record is corrupt")) }
 }
@@ -364,6 +399,6 @@ fn compacted_record() -> Record {
     }
 }
 
-fn check_length(key: &Bytes) -> EtcdResult<()> {
+pub(super) fn check_length(key: &Bytes) -> EtcdResult<()> {
     if key.len() <= KEY_BYTES_MAX { Ok(()) } else { Err(NotImported::KeyLength(key.clone()).into()) }
 }

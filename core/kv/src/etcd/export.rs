@@ -319,11 +319,16 @@ impl EntryList {
         self.add_inline(schema::AUTH, schema::AUTH_ENABLED, [u8::from(is_required)]);
         self.add_inline(schema::AUTH, schema::AUTH_REVISION, (revision + 1).to_be_bytes());
         for (name, User { roles, password_hash, .. }) in User::all(state) {
-            let user = UserProto { name, options: Some(password_hash.is_empty()), password_hash, roles };
+            let user = UserProto {
+                name: name.into(),
+                options: Some(password_hash.is_empty()),
+                password_hash: password_hash.into(),
+                roles: roles.into_iter().map(Bytes::from).collect(),
+            };
             self.add_inline(schema::USERS, &user.name, user.encode_to_vec());
         }
         for (name, Role { permissions }) in Role::all(state) {
-            let role = RoleProto { name, permissions };
+            let role = RoleProto { name: name.into(), permissions };
             self.add_inline(schema::ROLES, &role.name, role.encode_to_vec());
         }
     }

@@ -24,7 +24,10 @@ mod staging;
 pub use self::convert::{Revisions, Summary};
 pub use self::error::{EtcdError, EtcdResult};
 pub use self::export::SnapshotWriter;
-pub use self::member::{EtcdDirectory, EtcdSetup, MemberData, OwnData, WalPosition, is_marker};
+pub use self::member::{
+    CommittedState, Comparison, EtcdDirectory, EtcdSetup, MemberChange, MemberData, MigratedState, MigrationMode,
+    OwnData, Survey, WalPosition, is_marker, is_migration_file,
+};
 pub use self::member_record::EtcdMember;
 pub use self::snapshot::{EtcdSnapshot, SnapshotHash, is_etcd_snapshot};
 pub use self::staging::{BackupParts, Scratch, StagedState, StateBuilder};

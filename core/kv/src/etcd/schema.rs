@@ -80,12 +80,12 @@ pub(super) struct LeaseProto {
 #[derive(Clone, PartialEq, Message)]
 #[prost(skip_debug)]
 pub(super) struct UserProto {
-    #[prost(string, tag = "1")]
-    pub(super) name: String,
-    #[prost(string, tag = "2")]
-    pub(super) password_hash: String,
-    #[prost(string, repeated, tag = "3")]
-    pub(super) roles: Vec<String>,
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(super) name: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(super) password_hash: Bytes,
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub(super) roles: Vec<Bytes>,
     /// Whether the user has no password.
     #[prost(message, optional, tag = "4")]
     pub(super) options: Option<bool>,
@@ -93,10 +93,20 @@ pub(super) struct UserProto {
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct RoleProto {
-    #[prost(string, tag = "1")]
-    pub(super) name: String,
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(super) name: Bytes,
     #[prost(message, repeated, tag = "2")]
     pub(super) permissions: Vec<crate::auth::Permission>,
+}
+
+/// The name of a user or a role. etcd accepts any bytes; one that is not UTF-8 is written as in `\xff`.
+pub(super) fn name(stored: &[u8]) -> String {
+    let mut name = String::new();
+    for chunk in stored.utf8_chunks() {
+        name.push_str(chunk.valid());
+        name.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    name
 }
 
 /// Decodes a protobuf record. `what` names it in the error.

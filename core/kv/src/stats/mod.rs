@@ -122,7 +122,11 @@ fn weight_of_all(state: &(impl StateRef + ?Sized)) -> u64 {
 }
 
 /// Calls `each` for the current values, and for those that ended from a revision on, with the ending revision.
-fn each_value(state: &(impl StateRef + ?Sized), from: u64, each: &mut dyn FnMut(Bytes, Record, Option<u64>)) {
+pub(crate) fn each_value(
+    state: &(impl StateRef + ?Sized),
+    from: u64,
+    each: &mut dyn FnMut(Bytes, Record, Option<u64>),
+) {
     let visible = Visible::now(state);
     KeyRange::From(Bytes::new()).scan(state, RECORD, &mut |row, record| {
         if let Some(record) = Record::decode(record) {

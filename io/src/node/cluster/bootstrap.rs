@@ -1,5 +1,6 @@
 //! Drives the [`Bootstrap`] protocol: polls the peers, persists its decisions, and initializes consensus.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,8 +10,8 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message;
 use quorate_core::bootstrap::{
-    Announcement, Bootstrap, BootstrapError, BootstrapRecord, CopyAnnouncement, Decision, DigestAt, FILE_NAME,
-    FORMER_FILE_NAME, LeaderAnnouncement, MemberAnnouncement, PROMISE_FILE_NAME, RecordFileError,
+    Announcement, Bootstrap, BootstrapError, BootstrapRecord, Decision, DigestAt, FILE_NAME, FORMER_FILE_NAME,
+    LeaderAnnouncement, MemberAnnouncement, PROMISE_FILE_NAME, RecordFileError,
 };
 use quorate_core::disk::Disk;
 use quorate_core::wire::RejectCode;
@@ -21,6 +22,7 @@ use super::ClusterFormation;
 use crate::disk::jobs::Jobs;
 use crate::disk::reread::read_decoded;
 use crate::node::context::{PingError, run_io};
+use crate::node::initial_data::{AnnouncedCopy, InitialData};
 use crate::node::tracker::missing::call_reason;
 use crate::node::{StartError, StopError};
 use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
@@ -32,6 +34,8 @@ use crate::tuning::node::FORMATION;
 /// The pause between polling rounds: minimal while all peers respond, with exponential backoff otherwise.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// A node whose initial data differs stays for some polling rounds, so that its peers report the difference, too.
+const REPORT_DELAY: Duration = Duration::from_secs(1);
 
 /// Reads a record from the data directory, and rewrites it unchanged: if an earlier process failed to sync the file,
 /// the content may be only in the page cache.
@@ -109,8 +113,7 @@ impl ClusterFormation {
         // Concatenated protobuf messages decode as one message.
         bytes.extend(LeaderAnnouncement { too_slow }.encode_to_vec());
         bytes.extend(self.tracker.member_announcement().encode_to_vec());
-        bytes
-            .extend(CopyAnnouncement { copy: self.ctx.config.initial_data.as_ref().map(|it| it.copy) }.encode_to_vec());
+        bytes.extend(AnnouncedCopy::of(self.ctx.config.initial_data.as_ref()).encode());
         bytes.into()
     }
 
@@ -123,6 +126,8 @@ impl ClusterFormation {
         let started = Moment::now();
         let mut waiting_for = Vec::new();
         let mut pause = PAUSE_MIN;
+        let mut uncompared = self.ctx.config.initial_data.as_ref().filter(|data| !data.digest.is_empty());
+        bootstrap.set_awaits_comparison(uncompared.is_some());
         while !self.life.is_stopping() {
             bootstrap.handle_time(started.elapsed());
             *lock(&self.announcement) = bootstrap.announcement().clone();
@@ -135,7 +140,12 @@ impl ClusterFormation {
                         waiting_for = missing;
                         pause = PAUSE_MIN;
                     }
-                    let result = self.poll_peers(&mut bootstrap).await;
+                    let mut digests = BTreeMap::new();
+                    let mut result = self.poll_peers(&mut bootstrap, &mut digests).await;
+                    if let Some(data) = uncompared.take_if(|_| digests.len() == bootstrap.peers().count()) {
+                        result = result.and(self.compare_copies(data, digests).await);
+                        bootstrap.set_awaits_comparison(false);
+                    }
                     Runtime::sleep(pause).await;
                     pause = if waiting_for.is_empty() { PAUSE_MIN } else { PAUSE_MAX.min(pause * 2) };
                     result
@@ -146,7 +156,11 @@ impl ClusterFormation {
                     durable
                 }
                 Decision::Found(record) => {
-                    let record = self.with_doubt(record);
+                    let mut record = self.with_doubt(record);
+                    if self.ctx.config.force_new_cluster {
+                        // Only a node with initial data gets here with this setting, which must not work twice.
+                        record = record.done();
+                    }
                     match self.ctx.persist(FILE_NAME, record.to_file()).await {
                         Ok(()) if record.source() == Some(self.ctx.node_id()) => return,
                         Ok(()) => {
@@ -182,6 +196,7 @@ impl ClusterFormation {
         {
             let mut announcement = lock(&self.announcement);
             announcement.cluster = cluster.0;
+            announcement.name.clone_from(&self.ctx.config.name);
             announcement.record = Some(record.clone());
             record.token().clone_into(&mut announcement.token);
         }
@@ -189,10 +204,22 @@ impl ClusterFormation {
         tracing::info!("this node, {}, belongs to cluster {cluster}", self.ctx.display_name(self.ctx.node_id()));
     }
 
+    /// Fails if this node's copy of the initial data differs from that of a peer.
+    async fn compare_copies(&self, data: &InitialData, digests: BTreeMap<String, Bytes>) -> Result<(), StopError> {
+        let Some(jobs) = &self.ctx.dir.jobs else { return Ok(()) };
+        let content = data.content.clone();
+        let compared = jobs.run(move |_| content.compare(&digests)).await.map_err(|_| StopError::Stopped)?;
+        let Err(error) = compared else { return Ok(()) };
+        probe!("cluster: the copies of the initial data differ");
+        Runtime::sleep(REPORT_DELAY).await;
+        Err(BootstrapError::CopiesDiffer(error.to_string()).into())
+    }
+
     /// A node that was down during the bootstrap may have an older cluster's data, which an operator must not delete.
     fn warn_absent_members(&self, record: &BootstrapRecord) {
         let initial_members = record.membership().members;
-        let listed = self.ctx.config.initial_cluster.members.keys();
+        // With initial data no node is absent, but one may be listed under a former name.
+        let listed = self.ctx.config.initial_cluster.members.keys().filter(|_| record.source().is_none());
         let absent = listed.filter(|name| initial_members.values().all(|member| member.name != **name));
         let absent: Vec<_> = absent.map(String::as_str).collect();
         if !absent.is_empty() {
@@ -234,8 +261,13 @@ impl ClusterFormation {
     }
 
     /// Polls all peers for their announcements. A peer with the wrong name counts as missing: it detects the
-    /// misconfiguration itself, because one of the listed addresses is its own.
-    async fn poll_peers(&self, bootstrap: &mut Bootstrap) -> Result<(), StopError> {
+    /// misconfiguration itself, because one of the listed addresses is its own. Adds the digests of the peers that
+    /// take part in this bootstrap.
+    async fn poll_peers(
+        &self,
+        bootstrap: &mut Bootstrap,
+        digests: &mut BTreeMap<String, Bytes>,
+    ) -> Result<(), StopError> {
         let own = &Bytes::from(bootstrap.announcement().encode_to_vec());
         let peers: Vec<_> = bootstrap.peers().map(|(name, addrs)| (name.clone(), addrs.clone())).collect();
         let calls = peers.iter().map(|(_, addrs)| async move {
@@ -246,8 +278,10 @@ impl ClusterFormation {
         });
         let mut rejected = Ok(());
         for ((name, addrs), response) in peers.iter().zip(join_all(calls).await) {
-            if let Ok((_, Some(copy))) = response {
-                bootstrap.handle_copy(name, copy);
+            let mut digest = None;
+            if let Ok((announcement, AnnouncedCopy { copy: Some(copy), digest: announced })) = &response {
+                bootstrap.handle_copy(name, *copy);
+                digest = (announcement.cluster == 0).then(|| (name.clone(), announced.clone()));
             }
             let (level, why) = match response.map(|(announcement, _)| announcement) {
                 Ok(announcement) if announcement.waits && announcement.cluster == 0 => {
@@ -259,6 +293,7 @@ impl ClusterFormation {
                     Err(error @ BootstrapError::OtherName { .. }) => (Level::WARN, error.to_string()),
                     handled => {
                         self.tracker.mark_found(name);
+                        digests.extend(digest.filter(|_| handled.is_ok()));
                         rejected = rejected.and(handled);
                         continue;
                     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate_core::bootstrap::{self, BootstrapRecord, Forcing, forcing};
 use quorate_core::disk::Disk;
 use quorate_core::wire::{HandshakeError, RejectCode};
-use quorate_core::{Membership, NodeId, admission, probe};
+use quorate_core::{ClusterId, Membership, NodeId, admission, probe};
 use rand::Rng;
 
 use super::directory::OpenedStorage;
@@ -23,7 +23,9 @@ use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::reserve::replace_file_reserved;
 
 fn decide(config: &NodeConfig, records: &ClusterRecords) -> Forcing {
-    forcing(config.force_new_cluster, records.bootstrap.as_ref(), records.cluster())
+    // Initial data that has no cluster yet was prepared for this setting, so its bootstrap is all that is needed.
+    let is_bootstrap = config.initial_data.is_some() && records.cluster() == ClusterId::NONE;
+    forcing(config.force_new_cluster && !is_bootstrap, records.bootstrap.as_ref(), records.cluster())
 }
 
 /// Whether this node is already the only member of a forced cluster, so that no other node has its data.
@@ -51,6 +53,8 @@ pub(crate) async fn apply(config: &NodeConfig, opened: &mut OpenedStorage) -> Re
     let node = opened.identity.node_id;
     let record = match decide(config, &opened.records) {
         Forcing::No | Forcing::NoCluster => return Ok(()),
+        // This very start has done it, by installing its initial data.
+        Forcing::DoneBefore if !opened.has_history => return Ok(()),
         Forcing::DoneBefore => {
             tracing::warn!(
                 cluster = %from,
@@ -140,7 +144,7 @@ impl Node {
                     tracing::error!(
                         "force a new cluster: nothing is forced, since this node was admitted to its cluster and has \
                          no data of it yet. It waits for the other members. Use the setting on a member that has the \
-                         data"
+                         data or, if this node was migrated, on the files from before its migration"
                     );
                 }
                 return Ok(is_empty);

@@ -2,12 +2,14 @@
 //!
 //! The installation is that of a snapshot, so it is atomic. The next opening of the empty log resets it to the store.
 
+use std::fmt::Display;
 use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, maybe_done};
 use futures_util::{FutureExt, Stream, stream};
+use quorate_core::ClusterId;
 use quorate_core::bootstrap::{BootstrapRecord, RESTORED_FILE_NAME};
 use quorate_core::disk::Disk;
 
@@ -15,9 +17,9 @@ use super::directory::OpenedStorage;
 use crate::disk::jobs::Jobs;
 use crate::node::context::NodeContext;
 use crate::node::import::{ImportError, import_backup};
-use crate::node::initial_data::{BackupPieces, RESTORED_BACKUP};
+use crate::node::initial_data::{BackupPieces, InitialData, RESTORED_BACKUP};
 use crate::node::{NodeConfig, StartError};
-use crate::platform::WatchReceiver;
+use crate::platform::{DynDisk, WatchReceiver};
 
 /// The record of the cluster whose data this node still has to install.
 pub(super) fn pending(opened: &OpenedStorage) -> Option<&BootstrapRecord> {
@@ -32,19 +34,14 @@ pub(super) async fn install(
     record: &BootstrapRecord,
     reader: Jobs,
 ) -> Result<(), StartError> {
-    let failed = |why: &dyn std::fmt::Display| StartError::InitialData(why.to_string());
     let Some(data) = config.initial_data.clone() else {
         return Err(failed(&"it is no longer in the data directory; put it back, or start over on all members"));
     };
     tracing::info!("this node has the data that the cluster starts with: installing it");
     let cluster = record.cluster_id();
     let membership = record.membership();
-    let pieces = reader.run(move |_| data.read(cluster, &membership)).await.map_err(|error| failed(&error))?;
-    let pieces = pieces.map_err(|error| match error.kind() {
-        // The data is intact, and this node has the best copy: the operator must not replace it as corrupt.
-        io::ErrorKind::Unsupported => StartError::Config(failed(&error).to_string()),
-        _ => failed(&error),
-    })?;
+    let pieces = reader.run(move |_| data.content.read(cluster, &membership)).await.map_err(|error| failed(&error))?;
+    let pieces = pieces.map_err(|error| unusable(&error))?;
     let pieces = read_ahead(reader, pieces);
     let imported = import_backup(record, pieces, |manifest| opened.store.stage(manifest)).await;
     let (received, _) = imported.map_err(|error| match error {
@@ -53,6 +50,38 @@ pub(super) async fn install(
         ImportError::Store(error) => error.into(),
     })?;
     Ok(opened.store.install_initial(received).await?)
+}
+
+/// Computes the digest of the initial data, if this node is about to bootstrap a cluster with other nodes.
+pub(super) async fn add_digest(config: &mut NodeConfig, opened: &OpenedStorage) -> Result<(), StartError> {
+    let is_needed =
+        |data: &&mut InitialData| data.list.members.len() > 1 && opened.records.cluster() == ClusterId::NONE;
+    let (Some(data), Some(jobs)) = (config.initial_data.as_mut().filter(is_needed), &opened.dir.jobs) else {
+        return Ok(());
+    };
+    let content = data.content.clone();
+    let digest = jobs.run(move |_| content.digest()).await.map_err(|error| failed(&error))?;
+    data.digest = digest.map_err(|error| unusable(&error))?;
+    Ok(())
+}
+
+/// Frees what the digest has needed, at the end of a start. That closes files, so it takes a worker.
+pub(super) async fn release(disk: &DynDisk, data: Option<InitialData>) {
+    if let Some(data) = data {
+        let _ = Jobs::start(disk, "initial data").run(move |_| data.content.release()).await;
+    }
+}
+
+fn failed(why: &dyn Display) -> StartError {
+    StartError::InitialData(why.to_string())
+}
+
+fn unusable(error: &io::Error) -> StartError {
+    match error.kind() {
+        // The data is intact, and may be the best copy: the operator must not replace it as corrupt.
+        io::ErrorKind::Unsupported => StartError::Config(failed(error).to_string()),
+        _ => failed(error),
+    }
 }
 
 fn read_ahead(reader: Jobs, pieces: BackupPieces) -> impl Stream<Item = io::Result<Bytes>> {

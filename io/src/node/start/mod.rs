@@ -79,19 +79,25 @@ pub(crate) fn start(
     let (mut sender, receiver) = oneshot::channel();
     platform.clone().spawn(async move {
         let mut resources = StartupResources::new();
+        let initial_data = config.initial_data.clone();
         // The platform outlives the cleanup: its thread ends with the last clone.
         let starting = run_startup(platform.clone(), config, machine, &mut resources);
         match Runtime::select2(starting, sender.cancellation()).await {
             Select2::First(Ok(node)) => {
                 drop(resources);
+                install::release(platform.disk(), initial_data).await;
                 // `NodeOwner` stops the node if the caller cancels at the last moment.
                 let _ = sender.send(Ok(NodeOwner(Some(node))));
             }
             Select2::First(Err(error)) => {
                 resources.release().await;
+                install::release(platform.disk(), initial_data).await;
                 let _ = sender.send(Err(error));
             }
-            Select2::Second(()) => resources.release().await,
+            Select2::Second(()) => {
+                resources.release().await;
+                install::release(platform.disk(), initial_data).await;
+            }
         }
     });
     let gone = || StartError::Config("the runtime that this node was started in has ended".to_owned());
@@ -138,7 +144,7 @@ async fn run_startup(
         let store = opened.store.clone();
         resources.data = Some((log.clone(), store.clone()));
         if let Some((dir, record)) = config.storage.dir().zip(opened.records.restored.as_ref()) {
-            config.initial_data = Some(InitialData::restored(platform.disk(), dir, record));
+            config.initial_data = Some(InitialData::restored(platform.disk(), dir, &config.name, record));
             config = config.with_defaults()?;
         }
         if let Some(record) = install::pending(&opened).filter(|_| !has_installed) {
@@ -153,6 +159,7 @@ async fn run_startup(
             has_installed = true;
             continue;
         }
+        install::add_digest(&mut config, &opened).await?;
         // This node has not taken part in consensus yet, so it need not be quiet.
         opened.has_history &= !has_installed;
         // Before it forces a new cluster, the node runs as a member of the old one and probes the other members.
@@ -358,8 +365,12 @@ fn start_mode(config: &NodeConfig, opened: &OpenedStorage) -> Result<StartMode, 
     {
         return Err(claimed_error(claim).into());
     }
-    let announcement = own_announcement(config, opened);
-    let list = config.initial_cluster.clone();
+    let mut announcement = own_announcement(config, opened);
+    let mut list = config.initial_cluster.clone();
+    if let Some(data) = &config.initial_data {
+        announcement.name.clone_from(&data.listed_name);
+        list.clone_from(&data.list);
+    }
     let copy = config.initial_data.as_ref().map(|data| data.copy);
     let bootstrap = Bootstrap::with_copy(list, announcement, persisted, config.bootstrap_grace, copy)?;
     Ok(StartMode::Bootstrap(Box::new(bootstrap)))

@@ -1,4 +1,4 @@
-//! etcd's files in the data directory of a real node: their locks, and the marker that takes their place.
+//! etcd's files in the data directory of a real node: their locks.
 
 use std::fs::{File, TryLockError};
 use std::io;
@@ -13,6 +13,7 @@ use rustix::fs::{Access, FlockOperation, fcntl_lock};
 use rustix::io::Errno;
 
 use super::settings::Settings;
+use crate::migration::peer_addresses;
 
 /// How often a start tries to lock the files: etcd may still be stopping.
 const LOCK_ATTEMPTS: u32 = 200;
@@ -27,7 +28,8 @@ pub(super) struct EtcdLocks {
 pub(super) async fn lock(settings: &Settings) -> Result<Option<EtcdLocks>, StartError> {
     let Storage::Dir(dir) = &settings.node.storage else { return Ok(None) };
     if !dir.join("member").is_dir() {
-        return check_no_migration(settings, dir).map(|()| None);
+        check_no_migration(settings, dir)?;
+        return Ok(dir.join(peer_addresses::FILE_NAME).exists().then(|| EtcdLocks { _files: Vec::new() }));
     }
     for attempt in 0..LOCK_ATTEMPTS {
         match try_lock(settings, dir) {
@@ -61,8 +63,7 @@ fn try_lock(settings: &Settings, dir: &Path) -> io::Result<Vec<File>> {
     let files = EtcdDirectory::new(RealDisk, dir, settings.migration.wal_dir.as_deref()).locked_files()?;
     let Some((database, wal)) = files else { return Ok(Vec::new()) };
     if settings.migration.is_enabled {
-        // The seal is written there, and no write can succeed without it.
-        rustix::fs::access(dir.join("member/snap"), Access::WRITE_OK)?;
+        check_sealable(dir)?;
     }
     let mut files = vec![File::open(database)?];
     files[0].try_lock().map_err(|error| match error {
@@ -78,11 +79,7 @@ fn try_lock(settings: &Settings, dir: &Path) -> io::Result<Vec<File>> {
     Ok(files)
 }
 
-/// Creates `member/snap/db` unless it exists. The node itself does not need it.
-pub(super) async fn write_marker(storage: &Storage) {
-    let Storage::Dir(dir) = storage else { return };
-    let files = EtcdDirectory::new(RealDisk, dir, None);
-    if let Ok(Err(error)) = tokio::task::spawn_blocking(move || files.mark()).await {
-        tracing::warn!("cannot create the marker file member/snap/db in {}: {error}", dir.display());
-    }
+/// The seal is written to `member/snap`, and no write can succeed without it.
+pub(super) fn check_sealable(dir: &Path) -> io::Result<()> {
+    Ok(rustix::fs::access(dir.join("member/snap"), Access::WRITE_OK)?)
 }

@@ -1,14 +1,15 @@
 //! Host information for the health report: the clock, disk space and certificates.
 
-use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::SystemTime;
+use std::{fs, io};
 
 use quorate::inside::tokio::RealDisk;
 use quorate::{NodeConfig, PeerMode, Storage};
 use quorate_kv::etcd::Scratch;
 
+use crate::migration::peer_addresses;
 use crate::service::{CertValidity, HostInfo, VolumeSpace};
 
 /// The unit of `st_blocks`, whatever the file system's block size.
@@ -60,6 +61,11 @@ impl HostInfo for LocalHost {
 
     fn has_peer_tls(&self) -> bool {
         self.has_peer_tls
+    }
+
+    fn update_peer_addrs(&self, addrs: &[String]) -> io::Result<()> {
+        let Storage::Dir(dir) = &self.storage else { return Ok(()) };
+        peer_addresses::update(&RealDisk, dir, addrs)
     }
 }
 

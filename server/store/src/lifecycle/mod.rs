@@ -13,6 +13,8 @@ mod frontend;
 mod host;
 #[cfg(feature = "api")]
 pub(crate) mod listeners;
+mod member_directory;
+mod preflight;
 mod settings;
 
 use std::sync::{Arc, Mutex, OnceLock};
@@ -22,13 +24,14 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use quorate::inside::tokio::RealDisk;
 use quorate::inside::{DynDisk, lock};
-use quorate::{Node, StartError, StopError};
+use quorate::{Node, StartError, StopError, Storage};
 use tokio::task::JoinSet;
 
 use self::etcd_files::EtcdLocks;
 pub(crate) use self::frontend::AppRoutes;
 use self::frontend::Frontend;
 use self::host::LocalHost;
+pub use self::preflight::{DirectoryReport, LocalChecks};
 pub use self::settings::{BindError, Settings};
 use crate::handle::{Instance, Store};
 use crate::observability::metrics::{CountingKv, MetricsExporter};
@@ -37,6 +40,8 @@ use crate::service::{EtcdSeal, Service};
 
 /// The limit of a graceful shutdown. A supervisor may kill the process after 30 seconds.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(19);
+/// A slow disk needs the rest of that time for the log.
+const MARK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A node whose listeners are bound, and which has not started yet.
 pub struct Bound {
@@ -58,6 +63,7 @@ pub(crate) async fn bind(mut settings: Settings, routes: Option<AppRoutes>) -> R
     foreign_data::check(&settings.node.storage)?;
     let mut frontend = Frontend::new(&settings, routes)?;
     let etcd_locks = etcd_files::lock(&settings).await?;
+    member_directory::follow_change(&mut settings)?;
     let seal = match etcd_locks {
         Some(_) => settings.migration.prepare(&DynDisk::new(RealDisk), &mut settings.node).await?,
         None => None,
@@ -84,7 +90,7 @@ impl Bound {
             let machine = Arc::new(CountingKv::default());
             let node = Node::start(self.settings.node.clone(), machine.clone()).await?;
             if self.settings.has_etcd_marker {
-                etcd_files::write_marker(&self.settings.node.storage).await;
+                member_directory::mark(&self.settings.node.storage).await;
             }
             let frontend = self.frontend.take().expect("a node starts once");
             let service = self.service(node.clone(), &frontend);
@@ -137,7 +143,8 @@ impl Bound {
         let store = Store::new(&service, running.clone());
         // A request may call `stop` as soon as a listener is open, so the lock is held until all are.
         let mut resources = lock(&running.resources);
-        let resources = resources.insert(Resources { frontend, tasks, _etcd_locks: self.etcd_locks.take() });
+        let marked = self.settings.has_etcd_marker.then(|| self.settings.node.storage.clone());
+        let resources = resources.insert(Resources { frontend, tasks, marked, _etcd_locks: self.etcd_locks.take() });
         resources.frontend.open(&store, &metrics);
         store
     }
@@ -158,6 +165,8 @@ struct Resources {
     frontend: Frontend,
     /// They are boxed, because tokio compiles its task code again for each type of future.
     tasks: JoinSet<()>,
+    /// The data directory, if it has a marker for etcd's operators.
+    marked: Option<Storage>,
     _etcd_locks: Option<EtcdLocks>,
 }
 
@@ -200,6 +209,10 @@ async fn shut_down(service: Service, mut resources: Resources) -> Result<(), Sto
         service.node().resign().await;
         resources.frontend.stopped().await;
         resources.tasks.shutdown().await;
+        // A copy of member/ from this run is outdated now. A pending seal would write the same file.
+        if let Some(storage) = resources.marked.as_ref().filter(|_| service.is_sealed()) {
+            drop(tokio::time::timeout(MARK_TIMEOUT, member_directory::mark_if_unchanged(storage)).await);
+        }
         service.node().stop().await
     });
     let stopped = stopped.await;

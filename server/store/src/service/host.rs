@@ -21,6 +21,11 @@ pub(crate) trait HostInfo: Send + Sync {
 
     /// Whether the node connects to its peers over TLS.
     fn has_peer_tls(&self) -> bool;
+
+    /// Makes a migrated node advertise these addresses from its next start on. Blocks on disk I/O.
+    fn update_peer_addrs(&self, _addrs: &[String]) -> std::io::Result<()> {
+        Ok(())
+    }
 }
 
 /// The validity period of a certificate, in Unix seconds.

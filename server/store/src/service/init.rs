@@ -28,6 +28,8 @@ impl Service {
             view = self.read_timed(consistency).await?;
         }
         if self.is_initialized() || self.load_identity(&view)? {
+            // The term in the response must not be older than the state.
+            self.observe_cutover(&view)?;
             return Ok(view);
         }
         Box::pin(self.initialize()).await?;

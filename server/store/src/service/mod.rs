@@ -203,7 +203,7 @@ impl Service {
         let cluster_id = self.public_cluster_id();
         let member_id = self.public_id.load(Ordering::Acquire);
         // A node with initial data serves stale reads before the first election. etcd never reports the term 0.
-        let raft_term = self.node.term().max(1);
+        let raft_term = self.public_term(self.node.term()).max(1);
         ResponseHeader { cluster_id, member_id, revision: revision.cast_signed(), raft_term }
     }
 

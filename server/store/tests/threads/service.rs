@@ -78,6 +78,10 @@ impl Service {
         Ok(self.node.read(consistency).await?)
     }
 
+    fn observe_cutover(&self, _: &View) -> Result<()> {
+        Ok(())
+    }
+
     fn header(&self, revision: u64) -> ResponseHeader {
         ResponseHeader { revision: revision.cast_signed(), ..ResponseHeader::default() }
     }

@@ -67,10 +67,10 @@ async fn discard_data(cluster: &UnmonitoredCluster, machine: &Machine) -> Result
         let discarded = Jobs::start(&disk, "operator").run(|disk| discard_data_on(disk, Path::new(DATA_DIR))).await;
         discarded.expect("the worker runs").expect("the disk has no faults");
         match MIGRATION.prepare(&disk, &mut config).await {
-            Err(error) => Err(format!("does not start: {error}")),
-            Ok(seal) if seal.is_some() || config.initial_data.is_some() => Err("migrates them again".to_owned()),
-            Ok(_) if config.initial_state != InitialState::Existing => Err("bootstraps an empty cluster".to_owned()),
-            Ok(_) => Ok(()),
+            Err(error) if error.to_string().contains("data is missing") => Ok(()),
+            Err(error) => Err(format!("fails with another error: {error}")),
+            Ok(Some(_)) => Err("migrates them again".to_owned()),
+            Ok(None) => Err("bootstraps an empty cluster".to_owned()),
         }
     });
     let prepared = process.await.expect("nothing kills it");

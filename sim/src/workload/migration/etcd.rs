@@ -16,6 +16,9 @@ use self::fixture::{DELETE_RANGE, LEASE_GRANT, PUT, WalBuilder, database, nested
 use super::history::{EarlierWrite, LEASE, state_after};
 use super::unmonitored::{DATA_DIR, addr, name};
 
+/// The term of the first committed writes. No run holds this many elections.
+pub(super) const FIRST_TERM: u64 = 1_000_000;
+
 /// A stopped etcd cluster. The id of a member is the number of its machine.
 pub(super) struct Etcd {
     wals: Vec<WalBuilder>,
@@ -33,7 +36,7 @@ impl Etcd {
     /// reach only some members, and each database is behind its WAL.
     pub(super) async fn run(&mut self, writes: &[EarlierWrite], machines: &[Machine], rng: &mut SplitMix) {
         let known = self.terms.len();
-        let term = self.terms.last().unwrap_or(&1) + 2;
+        let term = self.terms.last().map_or(FIRST_TERM, |last| last + 2);
         self.terms.resize(writes.len(), term);
         // The first entries have added the members.
         let index_of = |write: usize| (machines.len() + 1 + write) as u64;
@@ -54,8 +57,30 @@ impl Etcd {
             let len = if member == leader { writes.len() } else { drawn };
             append(wal, known..len);
             let applied = rng.between(0, len as u64) as usize;
+            // A member may know of committed entries that its database lacks.
+            let committed = rng.between(applied.max(known) as u64, len as u64) as usize;
+            wal.commit(index_of(committed) - 1);
             let files = wal.with_database(database(&state_after(&writes[..applied]), index_of(applied) - 1));
             write_files(&machines[member], files).await;
+        }
+    }
+
+    /// Writes the files of a cluster that has committed `writes`, but whose member `odd` has applied another first
+    /// one.
+    pub(super) async fn diverge(writes: &[EarlierWrite], machines: &[Machine], odd: &Machine, rng: &mut SplitMix) {
+        let index_of = |write: usize| (machines.len() + 1 + write) as u64;
+        for (machine, mut wal) in machines.iter().zip(Self::new(machines.len() as u32).wals) {
+            for (place, write) in writes.iter().enumerate() {
+                wal.entry(FIRST_TERM - 2, index_of(place), &entry(write));
+            }
+            wal.commit(index_of(writes.len()) - 1);
+            let applied = rng.between(1, writes.len() as u64) as usize;
+            let mut own = writes[..applied].to_vec();
+            if machine.node() == odd.node() {
+                // No later write hides this difference.
+                own[0] = EarlierWrite::Put { key: "diverged", value: "1".to_owned(), lease: 0 };
+            }
+            write_files(machine, wal.with_database(database(&state_after(&own), index_of(applied) - 1))).await;
         }
     }
 }

@@ -20,9 +20,9 @@ use quorate_store::inside::EtcdSeal;
 use serde_json::Value;
 
 use super::backup;
-use super::etcd::{CLUSTER_ID, is_sealed};
+use super::etcd::{CLUSTER_ID, FIRST_TERM, is_sealed};
 use super::history::{EARLIER_CLUSTER, EarlierHistory, LEASE, commands};
-use super::rules::{ALL_SEAL, EtcdRun, KEEPS_IDS, LEASE_EXPIRES, REMOVES_BACKUP};
+use super::rules::{ALL_SEAL, CONTINUES_TERM, EtcdRun, KEEPS_IDS, LEASE_EXPIRES, REMOVES_BACKUP};
 use super::spec::{MigrationSpec, Variant};
 use super::unmonitored::{MIGRATION, WAIT_MAX, list_as_kubeadm, name, post, wait_for, wait_until};
 use crate::workload::Setup;
@@ -127,6 +127,8 @@ impl MigrationRun {
         // The request has no credentials.
         if self.spec.has(Variant::ReadOnly) || !self.setup.features.has(Feature::Users) {
             self.check_ids(machine).await.map_err(|what| Violation::new(KEEPS_IDS, format!("n{number} {what}"), []))?;
+            let continues = self.check_position(machine).await;
+            continues.map_err(|what| Violation::new(CONTINUES_TERM, format!("n{number} {what}"), []))?;
         }
         let has_lease = self.spec.has(Variant::EtcdLease);
         if self.spec.has(Variant::ReadOnly) {
@@ -145,6 +147,22 @@ impl MigrationRun {
         }
         let what = format!("etcd could still start on n{number} {WAIT_MAX:?} after the recovery");
         Err(Violation::new(ALL_SEAL, what, []))
+    }
+
+    /// A rollback continues from etcd's log, so a cluster without a write must not get ahead of it either.
+    async fn check_position(&self, machine: &Machine) -> Result<(), String> {
+        let status = wait_for(|| self.post(machine, "maintenance/status")).await.ok_or("reports no status")?;
+        let number = |value: &Value| value.as_str().and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
+        let found = [&status["header"]["raft_term"], &status["raftTerm"], &status["raftIndex"]].map(number);
+        let term = if self.spec.has(Variant::Rollback) { FIRST_TERM + 2 } else { FIRST_TERM };
+        let index = u64::from(self.spec.members) + EarlierHistory::of(&self.spec).writes.len() as u64;
+        let etcds = [term, term, index];
+        let is_unwritten = self.spec.has(Variant::ReadOnly) && !self.spec.has(Variant::EtcdLease);
+        let is_right = found.iter().zip(etcds).all(|(found, etcds)| *found >= etcds);
+        if is_right && (!is_unwritten || found == etcds) {
+            return Ok(());
+        }
+        Err(format!("reports the terms and the index {found:?}; etcd had {etcds:?}"))
     }
 
     async fn check_ids(&self, machine: &Machine) -> Result<(), String> {

@@ -20,7 +20,8 @@ const INTERRUPTED_SEAL_PER_MILLE: u32 = 200;
 /// Turns a drawn plan into a migration. Returns the words that follow the name of the preset.
 pub(crate) fn draw(plan: &mut RunPlan) -> String {
     let rng = &mut SplitMix::labelled(plan.seed, "migration");
-    let variants = draw_variants(rng);
+    let mut variants = draw_variants(rng);
+    variants.extend(draw_earlier_attempts(plan.seed, &variants));
     let mut features = Features::draw(plan);
     // The existing data has the newest machine version, and its own sizes.
     features.first_version = None;
@@ -57,6 +58,14 @@ fn draw_variants(rng: &mut SplitMix) -> Vec<Variant> {
         &[(Variant::Rollback, 300), (Variant::EtcdLease, 400), (Variant::ReadOnly, 250)]
     };
     shares.iter().filter(|(_, per_mille)| rng.chance(*per_mille)).map(|(variant, _)| *variant).collect()
+}
+
+/// These variants change only the prologue.
+fn draw_earlier_attempts(seed: u64, variants: &[Variant]) -> Vec<Variant> {
+    let rng = &mut SplitMix::labelled(seed, "earlier attempts");
+    let is_forced = rng.chance(400) && variants.contains(&Variant::Rollback);
+    let is_diverged = rng.chance(250) && !variants.contains(&Variant::Backup);
+    is_forced.then_some(Variant::Forced).into_iter().chain(is_diverged.then_some(Variant::Diverged)).collect()
 }
 
 /// The members are those of the earlier cluster for the whole run, on their own disks and at their own addresses.

@@ -11,9 +11,9 @@ use quorate_sim::plan::RunPlan;
 use quorate_sim::platform::{Machine, SimRuntime, Snapshot, World, WorldConfig, run};
 
 use super::backup;
-use super::etcd::{Etcd, is_sealed};
+use super::etcd::{CLUSTER_ID, Etcd, is_sealed};
 use super::history::{EarlierHistory, EarlierWrite, state_after};
-use super::rules::{KEEPS_ETCD_USABLE, NEEDS_ONE_BACKUP, SERVES_EARLIER_DATA};
+use super::rules::{FORCED_JUMPS, KEEPS_ETCD_USABLE, NEEDS_EQUAL_STATES, NEEDS_ONE_BACKUP, SERVES_EARLIER_DATA};
 use super::spec::{MigrationSpec, Variant};
 use super::unmonitored::{UnmonitoredCluster, name, post, wait_for, wait_until};
 
@@ -51,11 +51,72 @@ async fn run_etcd(spec: &MigrationSpec, cluster: &UnmonitoredCluster, rng: &mut 
     let history = EarlierHistory::of(spec);
     let mut etcd = Etcd::new(spec.members);
     let first = &history.writes[..history.before_rollback];
+    if spec.has(Variant::Diverged) {
+        migrate_diverged(cluster, first, rng).await?;
+    }
     etcd.run(first, cluster.machines(), rng).await;
     if spec.has(Variant::Rollback) {
-        migrate_and_go_back(cluster, first, rng).await?;
+        if spec.has(Variant::Forced) {
+            force_and_go_back(cluster, rng).await?;
+        } else {
+            migrate_and_go_back(cluster, first, rng).await?;
+        }
         etcd.run(&history.writes, cluster.machines(), rng).await;
     }
+    Ok(())
+}
+
+/// Leaves the files of nodes that have formed no cluster.
+async fn migrate_diverged(
+    cluster: &UnmonitoredCluster,
+    writes: &[EarlierWrite],
+    rng: &mut SplitMix,
+) -> Result<(), Violation> {
+    let odd = one_of(cluster, rng);
+    Etcd::diverge(writes, cluster.machines(), odd, rng).await;
+    for machine in cluster.machines() {
+        cluster.boot(machine);
+    }
+    for _ in 0..rng.below(3) {
+        pause(rng).await;
+        let machine = one_of(cluster, rng);
+        machine.power_loss();
+        cluster.boot(machine);
+    }
+    if !is_refused(cluster, "have diverged").await {
+        let what = format!("n{} has other keys than the others, but {}", odd.node(), cluster.describe());
+        return Err(Violation::new(NEEDS_EQUAL_STATES, what, []));
+    }
+    cluster.shut_down().await;
+    Ok(())
+}
+
+/// Whether a node stops with this text, and none has started.
+async fn is_refused(cluster: &UnmonitoredCluster, text: &str) -> bool {
+    let has_refused = |machine| cluster.error(machine).is_some_and(|error| error.contains(text));
+    wait_until(|| cluster.machines().iter().any(has_refused)).await
+        && cluster.machines().iter().all(|machine| cluster.router(machine).is_none())
+}
+
+/// One member waits for the others, and is then forced. It accepts no write.
+async fn force_and_go_back(cluster: &UnmonitoredCluster, rng: &mut SplitMix) -> Result<(), Violation> {
+    let survivor = one_of(cluster, rng);
+    if cluster.machines().len() > 1 {
+        cluster.boot(survivor);
+    }
+    for _ in 0..=rng.below(6) {
+        pause(rng).await;
+        survivor.power_loss();
+        cluster.boot_forced(survivor);
+    }
+    let read = || async { post(survivor, cluster.router(survivor)?, "kv/range", r#"{"key":"AA=="}"#).await };
+    let header = wait_for(read).await.map(|response| response["header"].clone()).unwrap_or_default();
+    let number = |field| header[field].as_str().and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
+    if number("revision") <= quorate_kv::SKIPPED_BY_NEW_CLUSTER || number("cluster_id") == CLUSTER_ID {
+        let what = format!("n{} was forced, and responds with {header} ({})", survivor.node(), cluster.describe());
+        return Err(Violation::new(FORCED_JUMPS, what, []));
+    }
+    survivor.power_loss();
     Ok(())
 }
 
@@ -120,9 +181,7 @@ async fn restore_backups(
     for machine in cluster.machines() {
         cluster.boot(machine);
     }
-    let has_refused = |machine| cluster.error(machine).is_some_and(|error| error.contains("starts with other data"));
-    let is_refused = wait_until(|| cluster.machines().iter().any(has_refused)).await;
-    if !is_refused || cluster.machines().iter().any(|machine| cluster.router(machine).is_some()) {
+    if !is_refused(cluster, "starts with other data").await {
         let what = format!("n{} has an older backup than the others, but {}", odd.node(), cluster.describe());
         return Err(Violation::new(NEEDS_ONE_BACKUP, what, []));
     }

@@ -14,6 +14,10 @@ pub(crate) enum Variant {
     OtherBackup,
     /// The operator has migrated once before, and has gone back to etcd before the first write.
     Rollback,
+    /// Before that rollback, the operator has forced a new cluster on one member.
+    Forced,
+    /// One member of etcd had diverged at first, and was repaired after the migration had stopped.
+    Diverged,
     /// etcd has a lease with a key.
     EtcdLease,
     /// No client writes.
@@ -32,9 +36,12 @@ impl MigrationSpec {
     pub(crate) fn of(plan: &RunPlan) -> Self {
         let mut variants: BTreeSet<_> = plan.workload.api.split_whitespace().filter_map(Variant::named).collect();
         let is_backup = variants.contains(&Variant::Backup);
+        let has_rollback = variants.contains(&Variant::Rollback);
         variants.retain(|variant| match variant {
             Variant::Backup => true,
             Variant::OtherBackup => is_backup && plan.nodes > 1,
+            Variant::Forced => !is_backup && has_rollback,
+            Variant::Diverged => !is_backup && plan.nodes > 1,
             Variant::Rollback | Variant::EtcdLease | Variant::ReadOnly => !is_backup,
         });
         Self { seed: plan.seed, members: plan.nodes, variants }

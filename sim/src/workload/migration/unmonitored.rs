@@ -59,8 +59,18 @@ impl UnmonitoredCluster {
 
     /// Starts a process, after killing the one that runs.
     pub(super) fn boot(&self, machine: &Machine) {
+        self.boot_with(machine, self.config(machine));
+    }
+
+    /// The same, with `--force-new-cluster`.
+    pub(super) fn boot_forced(&self, machine: &Machine) {
+        let mut config = self.config(machine);
+        config.force_new_cluster = true;
+        self.boot_with(machine, config);
+    }
+
+    fn boot_with(&self, machine: &Machine, config: NodeConfig) {
         let number = machine.node();
-        let config = self.config(machine);
         let started = self.started.clone();
         lock(&started).remove(&number);
         drop(machine.boot(move |platform| async move {

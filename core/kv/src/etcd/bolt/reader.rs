@@ -56,6 +56,8 @@ struct Node {
 /// The state of one walk through a tree.
 struct Walk<'a> {
     each: &'a mut dyn FnMut(BoltEntry) -> EtcdResult<()>,
+    /// Keys up to this one are skipped.
+    after: &'a [u8],
     last_key: Vec<u8>,
     /// A walk that reads more pages than the file has is in a cycle.
     pages_left: u64,
@@ -77,7 +79,7 @@ impl BoltReader {
         }
         let mut reader = Self { file, meta, buckets: BTreeMap::new() };
         let mut buckets = BTreeMap::new();
-        reader.walk_from(reader.read_node(meta.root)?, &mut |entry| {
+        reader.walk_from(reader.read_node(meta.root)?, &[], &mut |entry| {
             if !entry.is_bucket || entry.value.len() < BUCKET_BYTES || buckets.len() == BUCKETS_MAX {
                 return Err(corrupt("the list of buckets is corrupt"));
             }
@@ -100,12 +102,22 @@ impl BoltReader {
 
     /// Calls `each` for the entries of a bucket, in key order. A missing bucket is empty.
     pub(crate) fn each(&self, bucket: &str, each: &mut dyn FnMut(BoltEntry) -> EtcdResult<()>) -> EtcdResult<()> {
+        self.each_after(bucket, &[], each)
+    }
+
+    /// As [`each`](Self::each), for the keys after this one.
+    pub(crate) fn each_after(
+        &self,
+        bucket: &str,
+        after: &[u8],
+        each: &mut dyn FnMut(BoltEntry) -> EtcdResult<()>,
+    ) -> EtcdResult<()> {
         let Some(BoltEntry { value, offset, .. }) = self.buckets.get(bucket.as_bytes()) else { return Ok(()) };
         let root = match (&value[..]).get_u64_le() {
             0 => Node { bytes: value.slice(BUCKET_BYTES..), offset: offset + BUCKET_BYTES as u64 },
             root => self.read_node(root)?,
         };
-        self.walk_from(root, &mut |entry| {
+        self.walk_from(root, after, &mut |entry| {
             if entry.is_bucket {
                 Err(corrupt(format_args!("the bucket {bucket:?} contains another bucket")))
             } else {
@@ -126,8 +138,8 @@ impl BoltReader {
         Ok(found)
     }
 
-    fn walk_from(&self, root: Node, each: &mut dyn FnMut(BoltEntry) -> EtcdResult<()>) -> EtcdResult<()> {
-        self.walk(root, 0, &mut Walk { each, last_key: Vec::new(), pages_left: self.meta.pages })
+    fn walk_from(&self, root: Node, after: &[u8], each: &mut dyn FnMut(BoltEntry) -> EtcdResult<()>) -> EtcdResult<()> {
+        self.walk(root, 0, &mut Walk { each, after, last_key: Vec::new(), pages_left: self.meta.pages })
     }
 
     fn walk(&self, node: Node, depth: usize, walk: &mut Walk<'_>) -> EtcdResult<()> {
@@ -137,7 +149,14 @@ impl BoltReader {
         walk.pages_left = walk.pages_left.checked_sub(pages).ok_or_else(|| invalid("it is in the tree twice"))?;
         let (flags, elements) = node.elements().ok_or_else(|| invalid("its elements exceed it"))?;
         if flags == BRANCH_PAGE && depth < DEPTH_MAX && !elements.is_empty() {
-            let children: Vec<_> = elements.chunks(ELEMENT_BYTES).map(|element| (&element[8..]).get_u64_le()).collect();
+            let mut children = Vec::new();
+            for (index, element) in elements.chunks(ELEMENT_BYTES).enumerate() {
+                // The earlier children have only lesser keys.
+                if node.first_key(index, element).is_some_and(|key| !key.is_empty() && key <= walk.after) {
+                    children.clear();
+                }
+                children.push((&element[8..]).get_u64_le());
+            }
             drop(node);
             return children.into_iter().try_for_each(|child| self.walk(self.read_node(child)?, depth + 1, walk));
         }
@@ -150,7 +169,9 @@ impl BoltReader {
                 return Err(invalid("its keys are out of order"));
             }
             entry.key[..].clone_into(&mut walk.last_key);
-            (walk.each)(entry)?;
+            if entry.key > walk.after {
+                (walk.each)(entry)?;
+            }
         }
         Ok(())
     }
@@ -189,6 +210,12 @@ impl Node {
         let flags = header.get_u16_le();
         let count = usize::from(header.get_u16_le());
         Some((flags, self.bytes.get(PAGE_HEADER_BYTES..PAGE_HEADER_BYTES + count * ELEMENT_BYTES)?))
+    }
+
+    /// The key of a branch element, which is the first key below its child.
+    fn first_key(&self, index: usize, mut element: &[u8]) -> Option<&[u8]> {
+        let start = (PAGE_HEADER_BYTES + index * ELEMENT_BYTES).checked_add(element.get_u32_le() as usize)?;
+        self.bytes.get(start..start.checked_add(element.get_u32_le() as usize)?)
     }
 
     fn entry(&self, index: usize, mut element: &[u8]) -> Option<BoltEntry> {

@@ -18,6 +18,7 @@ use crate::etcd::schema::decode;
 const BOOTSTRAP_TERM: u64 = 1;
 const ADD_VOTER: i32 = 0;
 const REMOVE: i32 = 1;
+const UPDATE: i32 = 2;
 const ADD_LEARNER: i32 = 3;
 
 #[derive(Message)]
@@ -64,9 +65,23 @@ pub(super) fn at_end_of(
             ADD_VOTER | ADD_LEARNER if known.contains_key(&member) => {
                 *is_learner.entry(member).or_insert(true) &= kind == ADD_LEARNER;
             }
-            ADD_VOTER | ADD_LEARNER if entry.at.index > wal.applied => is_learner.extend([(member, false)]),
+            ADD_VOTER | ADD_LEARNER if entry.at.index > wal.applied => {
+                let added = parse(&context)?;
+                let members = known.values().filter(|other| is_learner.contains_key(&other.id));
+                // etcd rejects a URL that another member has. A promotion has none.
+                let is_taken = members.flat_map(|other| &other.peer_urls).any(|url| added.peer_urls.contains(url));
+                if !is_taken && !added.peer_urls.is_empty() {
+                    known.insert(member, added);
+                    is_learner.insert(member, kind == ADD_LEARNER);
+                }
+            }
             REMOVE => _ = is_learner.remove(&member),
-            // etcd has rejected the member, or the change is of URLs.
+            UPDATE if entry.at.index > wal.applied => {
+                if let Some(updated) = known.get_mut(&member) {
+                    updated.peer_urls = parse(&context)?.peer_urls;
+                }
+            }
+            // etcd has rejected the member, or the database has the change.
             _ => {}
         }
     }
@@ -82,7 +97,7 @@ fn conf_state(snapshot: &SnapshotRecord, snap_file: &dyn Fn(&str) -> EtcdResult<
     if snapshot.index == 0 || snapshot.conf_state.is_some() {
         return Ok(snapshot.conf_state.clone().unwrap_or_default());
     }
-    let name = format!("{:016x}-{:016x}.snap", snapshot.term, snapshot.index);
+    let name = snapshot.file_name();
     let data = decode::<SnapWrapper>(&name, snap_file(&name)?.into())?.inner;
     let metadata: SnapMetadata = decode(&name, decode::<SnapWrapper>(&name, data)?.inner)?;
     metadata.conf_state.ok_or_else(|| corrupt(format_args!("{name} lists no members")))

@@ -15,7 +15,7 @@ use quorate_core::disk::File;
 use quorate_core::probe;
 
 use crate::etcd::error::{EtcdError, EtcdResult, RESTART_ETCD, corrupt};
-use crate::etcd::schema::decode;
+use crate::etcd::schema::{decode, fields};
 use crate::tuning::ETCD_FILES;
 
 const METADATA: i64 = 1;
@@ -26,6 +26,9 @@ const CRC: i64 = 4;
 const SNAPSHOT: i64 = 5;
 
 const NORMAL_ENTRY: i32 = 0;
+/// The fields of a request of the v2 API.
+const V2_METHOD: u64 = 2;
+const V2_PATH: u64 = 3;
 const LENGTH_BYTES: u64 = 8;
 const SECTOR_BYTES: u64 = 512;
 /// The limit on the memory that a corrupt length can claim.
@@ -48,6 +51,8 @@ pub(super) struct Wal {
     pub(super) member_id: u64,
     /// The index of the last entry that the database includes.
     pub(super) applied: u64,
+    /// The index of the last entry that this member knows to be committed.
+    pub(super) committed: u64,
     /// The last committed Raft snapshot.
     pub(super) snapshot: SnapshotRecord,
     pub(super) last: WalPosition,
@@ -55,6 +60,10 @@ pub(super) struct Wal {
     pub(super) entries: Vec<EntryAt>,
     /// Whether the WAL has an entry that is not a configuration change.
     has_run: bool,
+    /// Where the last file has bytes that are no valid record.
+    pub(super) cut_at: Option<u64>,
+    /// The index of the last entry that writes a key of the v2 API; 0 for none.
+    pub(super) last_v2_write: u64,
 }
 
 #[derive(Debug)]
@@ -151,7 +160,7 @@ impl Wal {
     pub(super) fn read(files: Vec<WalFile>, applied: WalPosition) -> EtcdResult<Self> {
         let sequences: Vec<_> = files.iter().filter_map(|file| sequence_of(&file.name)).collect();
         if files.is_empty() || !sequences.windows(2).all(|pair| pair[0].checked_add(1) == Some(pair[1])) {
-            return Err(corrupt("files of its WAL are missing; if etcd has --wal-dir, give Quorate the same"));
+            return Err(corrupt("files of its WAL are missing"));
         }
         let mut scan = Scan { wal: Self { applied: applied.index, ..Self::default() }, ..Scan::default() };
         for (number, WalFile { name, file }) in files.iter().enumerate() {
@@ -166,6 +175,11 @@ impl Wal {
     /// Whether `etcdutl snapshot restore` has made this WAL, and no cluster has run on it.
     pub(super) fn is_restored(&self) -> bool {
         !self.has_run && self.snapshot.index > 0 && self.last == WalPosition { term: 1, index: self.snapshot.index }
+    }
+
+    /// The name of the last file.
+    pub(super) fn last_name(&self) -> &str {
+        self.files.last().map_or("", |file| &file.name)
     }
 
     /// The payload of an entry.
@@ -188,8 +202,13 @@ impl Scan {
         let mut frames = FrameReader { file, offset: 0, unread: Bytes::new() };
         let file_len = file.len()?;
         loop {
+            let start = frames.offset;
             let word = frames.take(LENGTH_BYTES)?.first_chunk().map_or(0, |word| u64::from_le_bytes(*word));
             if word == 0 {
+                // A lost sector looks like the end. In an earlier file, the CRC of the next one reveals it.
+                if is_last && !frames.has_only_zeros()? {
+                    self.wal.cut_at = Some(start);
+                }
                 return Ok(());
             }
             let offset = frames.offset;
@@ -199,14 +218,15 @@ impl Scan {
             if padded > RECORD_BYTES_MAX {
                 return Err(invalid());
             }
-            if offset + padded > file_len {
-                return if is_last { Ok(()) } else { Err(invalid()) };
-            }
-            let frame = frames.take(padded)?;
+            let is_short = offset + padded > file_len;
+            let frame = if is_short { Bytes::new() } else { frames.take(padded)? };
             let record = frame.get(..len as usize).and_then(|record| WalRecord::decode(frame.slice_ref(record)).ok());
-            match record.filter(|record| self.continues_crc(record)) {
+            match record.filter(|record| !is_short && self.continues_crc(record)) {
                 Some(record) => self.add(record, EntryAt::in_file(number, offset, len))?,
-                None if is_last && is_torn(offset, &frame) => return Ok(()),
+                None if is_last && (is_short || is_torn(offset, &frame)) => {
+                    self.wal.cut_at = Some(start);
+                    return Ok(());
+                }
                 None => return Err(invalid()),
             }
         }
@@ -236,7 +256,10 @@ impl Scan {
             HARD_STATE => self.commit = decode::<HardStateProto>("a hard state", data)?.commit,
             SNAPSHOT => self.snapshots.push(decode("a snapshot record", data)?),
             ENTRY => {
-                let EntryProto { kind, term, index, .. } = decode("an entry", data)?;
+                let EntryProto { kind, term, index, data } = decode("an entry", data)?;
+                if kind == NORMAL_ENTRY && is_v2_write(&data) {
+                    wal.last_v2_write = index;
+                }
                 if wal.last.index == 0 || !(self.gapless_from..=wal.last.index.saturating_add(1)).contains(&index) {
                     self.gapless_from = index;
                 }
@@ -280,7 +303,15 @@ impl Scan {
         if wal.last.index < applied.index {
             wal.last = WalPosition { term: applied.term.max(wal.last.term), index: applied.index };
         }
+        wal.committed = commit.max(applied.index);
         Ok(wal)
+    }
+}
+
+impl SnapshotRecord {
+    /// The name of the snapshot's file in `member/snap`.
+    pub(super) fn file_name(&self) -> String {
+        format!("{:016x}-{:016x}.snap", self.term, self.index)
     }
 }
 
@@ -305,10 +336,30 @@ impl FrameReader<'_> {
         self.offset += taken.len() as u64;
         Ok(taken)
     }
+
+    /// Whether the rest of the file is as it was preallocated.
+    fn has_only_zeros(&mut self) -> EtcdResult<bool> {
+        loop {
+            let bytes = self.take(self.unread.len().max(1) as u64)?;
+            // Without an early exit, the loop is vectorized.
+            if bytes.iter().fold(0, |all, byte| all | byte) != 0 {
+                return Ok(false);
+            }
+            if bytes.is_empty() {
+                return Ok(true);
+            }
+        }
+    }
 }
 
 /// etcd's test for an interrupted write: the file is preallocated, so some sector of the record is still all zeros.
 fn is_torn(offset: u64, frame: &[u8]) -> bool {
     let (first, rest) = frame.split_at(frame.len().min((SECTOR_BYTES - offset % SECTOR_BYTES) as usize));
     std::iter::once(first).chain(rest.chunks(SECTOR_BYTES as usize)).any(|sector| sector.iter().all(|byte| *byte == 0))
+}
+
+/// Whether an entry is a request of the v2 API that writes a client's key. etcd's own keys are below `/0`.
+fn is_v2_write(data: &[u8]) -> bool {
+    let field = |wanted| fields(data).find(|(number, _)| *number == wanted).map(|(_, content)| content);
+    matches!(field(V2_METHOD), Some(b"PUT" | b"POST")) && field(V2_PATH).is_some_and(|path| path.starts_with(b"/1/"))
 }

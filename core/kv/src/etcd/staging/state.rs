@@ -1,6 +1,7 @@
 //! The staged state: a sorted table of rows, and the changes to it. The state machine can apply commands to it.
 //!
-//! In the table, a value is `offset u64 | length u32` of its [`Extent`], little-endian, and then its first part.
+//! In the table, a value is `offset u64 | length u32 | CRC u32` of its [`Extent`], little-endian, and then its first
+//! part.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,19 +25,24 @@ use crate::etcd::error::{EtcdError, EtcdResult};
 pub(crate) struct Extent {
     pub(crate) offset: u64,
     pub(crate) len: u32,
+    /// The CRC-32C of the bytes, so that states can be compared without reading their values again.
+    pub(crate) crc: u32,
 }
 
 impl Extent {
-    pub(crate) fn encode(self) -> [u8; 12] {
-        let mut bytes = [0; 12];
+    pub(crate) fn encode(self) -> [u8; 16] {
+        let mut bytes = [0; 16];
         bytes[..8].copy_from_slice(&self.offset.to_le_bytes());
-        bytes[8..].copy_from_slice(&self.len.to_le_bytes());
+        bytes[8..12].copy_from_slice(&self.len.to_le_bytes());
+        bytes[12..].copy_from_slice(&self.crc.to_le_bytes());
         bytes
     }
 
     /// Removes an extent from the start of `bytes`.
     pub(crate) fn take(bytes: &mut Bytes) -> Self {
-        Self { offset: bytes.try_get_u64_le().unwrap_or(0), len: bytes.try_get_u32_le().unwrap_or(0) }
+        let offset = bytes.try_get_u64_le().unwrap_or(0);
+        let len = bytes.try_get_u32_le().unwrap_or(0);
+        Self { offset, len, crc: bytes.try_get_u32_le().unwrap_or(0) }
     }
 }
 
@@ -190,7 +196,7 @@ impl ValueTail for SourceTail {
     }
 
     fn crc(&self) -> u32 {
-        crc32c::crc32c(&self.read().unwrap_or_default())
+        self.extent.crc
     }
 
     fn read(&self) -> Option<Bytes> {

@@ -1,5 +1,6 @@
 //! etcd's snapshots and data directories.
 
+mod directory;
 mod fixture;
 mod memory_disk;
 mod migration;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use quorate::{InitialState, Storage};
 use quorate_core::admission;
 use quorate_core::bootstrap::{self, DEFAULT_TOKEN};
+use quorate_store::inside::Migration;
 use quorate_store::inside::util::address::Address;
 use quorate_store::inside::util::socket_url::SocketUrl;
 use quorate_store::inside::util::url::Url;
@@ -20,11 +21,18 @@ pub(super) fn settings(flags: &mut FlagValues) -> ConfigResult<NodeSettings> {
     if !is_name(&name) {
         return Err(flags.invalid("name", NAME_RULE));
     }
-    let dir = resolve_data_dir(flags.get("data-dir").map_or_else(|| format!("{name}.etcd").into(), PathBuf::from));
+    let dir = data_dir(flags);
     let initial_state = flags.parsed("initial-cluster-state", parse_state)?;
-    let is_member = has_cluster(&dir);
+    let is_etcds = Migration::is_etcd_directory(&dir);
+    let is_member = is_etcds || has_cluster(&dir);
     let bootstraps = initial_state == InitialState::New && !is_member;
-    let list = initial_cluster(flags)?;
+    let list = match initial_cluster(flags) {
+        Err(_) if is_etcds => {
+            flags.ignore(flags.source("initial-cluster"), "it is invalid, and the members are those in the data");
+            Vec::new()
+        }
+        list => list?,
+    };
     let listed: Vec<_> = list.iter().filter(|(listed, _)| *listed == name).map(|(_, url)| url.clone()).collect();
     if bootstraps && listed.is_empty() && !list.is_empty() {
         let why = format!("this node, {name:?}, is not in the list; add it, or set --name");
@@ -43,6 +51,20 @@ pub(super) fn settings(flags: &mut FlagValues) -> ConfigResult<NodeSettings> {
         force_new_cluster: flags.parsed("force-new-cluster", go::boolean)?,
         dialect: None,
     })
+}
+
+/// etcd uses discovery only for its first start, and installations keep the flags.
+pub(super) fn discard_discovery(flags: &mut FlagValues) {
+    if Migration::is_etcd_directory(&data_dir(flags)) {
+        for name in ["discovery", "discovery-srv", "discovery-endpoints", "discovery-token"] {
+            flags.discard(name, "the members are those in the data");
+        }
+    }
+}
+
+fn data_dir(flags: &FlagValues) -> PathBuf {
+    let default = || format!("{}.etcd", flags.text("name")).into();
+    resolve_data_dir(flags.get("data-dir").map_or_else(default, PathBuf::from))
 }
 
 /// The cluster token, if set. etcd checks none when a node joins, and every cluster accepts Quorate's default.

@@ -36,6 +36,7 @@ pub(crate) fn config(args: &[OsString], env: impl Iterator<Item = (OsString, OsS
         flags.discard_for_config_file();
         file::read(&mut flags, &path).map_err(|why| invalid_flag(&source, &path, &why))?;
     }
+    member::discard_discovery(&mut flags);
     flags.check()?;
     let mut common: CommonArgs = parser::parse(own, native_args, None)?;
     let settings = member::settings(&mut flags)?;

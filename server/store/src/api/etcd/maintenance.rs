@@ -47,14 +47,14 @@ async fn status(store: Service, _: Empty) -> Result<StatusResponse, Error> {
     let leader = leadership.leader.filter(|_| store.node().has_leader());
     let alarms =
         store.alarms(&view)?.into_iter().map(|alarm| format!("memberID:{} alarm:{} ", alarm.member, alarm.name()));
-    let applied = view.applied().map_or(0, |last| last.index);
+    let applied = store.public_index(view.applied().map_or(0, |last| last.index));
     Ok(StatusResponse {
         header: Some(header),
         version: ETCD_VERSION.to_owned(),
         db_size: sizes.total_bytes.cast_signed(),
         leader: leader.map_or(0, |leader| table.public_id(leader)),
         raft_index: applied,
-        raft_term: leadership.term.max(header.raft_term),
+        raft_term: store.public_term(leadership.term).max(header.raft_term),
         raft_applied_index: applied,
         errors: leader.is_none().then(|| "etcdserver: no leader".to_owned()).into_iter().chain(alarms).collect(),
         db_size_in_use: sizes.in_use_bytes.cast_signed(),

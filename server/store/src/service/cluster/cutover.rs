@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -14,9 +14,10 @@ use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
 use quorate::{Consistency, NodeId, View};
 use quorate_core::probe;
-use quorate_kv::{Cutover, KvCommand, MemberRegistry};
+use quorate_kv::{Cutover, EtcdOrigin, KvCommand, MemberRegistry};
 
 use super::fanout::FanoutTopic;
+use super::public_position::PublicPosition;
 use crate::service::limiter::WorkLimiter;
 use crate::service::{Error, Idempotency, Result, Service};
 use crate::tuning::FANOUT;
@@ -35,8 +36,7 @@ pub(crate) struct CutoverState {
     is_complete: AtomicBool,
     seal: OnceLock<EtcdSeal>,
     is_sealed: AtomicBool,
-    /// The cluster id for etcd's clients; 0 until this node has a state.
-    public_cluster_id: AtomicU64,
+    pub(super) position: PublicPosition,
     attempts: WorkLimiter,
 }
 
@@ -46,7 +46,7 @@ impl CutoverState {
             is_complete: AtomicBool::new(false),
             seal: OnceLock::new(),
             is_sealed: AtomicBool::new(false),
-            public_cluster_id: AtomicU64::new(0),
+            position: PublicPosition::default(),
             attempts: WorkLimiter::new(1),
         }
     }
@@ -62,25 +62,16 @@ impl Service {
         self.register_query(SEAL, |store, (): ()| async move { store.seal().await.err().map(|why| why.to_string()) });
     }
 
-    /// The id of the cluster in etcd's API.
-    pub(crate) fn public_cluster_id(&self) -> u64 {
-        match self.cutover.public_cluster_id.load(Ordering::Acquire) {
-            0 => self.node.cluster_id().0,
-            id => id,
-        }
-    }
-
     /// Reads the state of the migration, until it is known to be complete. Returns the pending cutover.
     pub(crate) fn observe_cutover(&self, view: &View) -> Result<Option<Cutover>> {
-        if self.is_cut_over() || view.applied().is_none() {
+        if (self.is_cut_over() && self.cutover.position.is_final()) || view.applied().is_none() {
             return Ok(None);
         }
         let cluster = self.node.cluster_id().0;
-        let (pending, id) =
-            view.query(|state| (Cutover::read(state), quorate_kv::public_cluster_id(state, cluster)))?;
-        self.cutover.public_cluster_id.store(if id == cluster { 0 } else { id }, Ordering::Release);
+        let (pending, origin) = view.query(|state| (Cutover::read(state), EtcdOrigin::read(state, cluster)))?;
+        self.cutover.position.observe(origin, view.membership().machine_version());
         self.cutover.is_complete.fetch_or(pending.is_none(), Ordering::AcqRel);
-        Ok(pending)
+        Ok(pending.filter(|_| !self.is_cut_over()))
     }
 
     pub(crate) fn is_cut_over(&self) -> bool {
@@ -179,7 +170,7 @@ impl Service {
             && self.node.read(Consistency::Linearizable).await.is_ok_and(|view| time <= view.now())
     }
 
-    fn is_sealed(&self) -> bool {
+    pub(crate) fn is_sealed(&self) -> bool {
         self.cutover.seal.get().is_none() || self.cutover.is_sealed.load(Ordering::Acquire)
     }
 

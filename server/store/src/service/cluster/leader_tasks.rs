@@ -1,6 +1,6 @@
 //! The leader's background tasks: admitting the nodes of reserved member slots, auto-compaction by revision, counting
 //! the store's usage for its first quota, and advancing the cluster time so that tokens expire. Every node also follows
-//! the cutover of a migration, and reports its flags.
+//! the cutover of a migration and the members' updated URLs, and reports its flags.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -36,13 +36,18 @@ impl Service {
         let mut logged = BTreeSet::new();
         let mut last_tick = Moment::now();
         let mut applied = self.node.applied();
+        let mut own_addrs = Vec::new();
         loop {
             Runtime::sleep(POLL_INTERVAL).await;
             let mut is_migrated = true;
             if let Ok(view) = self.node.read(Consistency::Stale).await {
                 // Refreshes the hint whether authentication is enabled.
                 drop(self.permissions(&view));
+                let table = MemberTable::of(&view);
                 is_migrated = self.advance_cutover(view).await;
+                if let Ok(table) = table {
+                    self.follow_member_updates(table, &mut own_addrs).await;
+                }
             }
             let mut pause = LOGIN.clock_tick_interval.get();
             if self.node.leadership().current().is_local {

@@ -8,6 +8,7 @@ mod fanout;
 mod leader_tasks;
 mod maintenance;
 mod members;
+mod public_position;
 
 pub(super) use self::cutover::CutoverState;
 pub use self::cutover::EtcdSeal;

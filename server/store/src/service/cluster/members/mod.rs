@@ -1,5 +1,6 @@
 //! Membership changes by etcd's member ids. A reserved slot does not vote, so adding a member never costs the quorum.
 
+mod moves;
 mod table;
 
 use openraft_rt::AsyncRuntime;

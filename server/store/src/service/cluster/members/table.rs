@@ -133,7 +133,7 @@ impl MemberTable {
         }
     }
 
-    /// Sets the displayed URLs. Peers reach a running node at the addresses that it advertises.
+    /// Sets the displayed URLs. Peers dial them in addition to the addresses that the node advertises.
     pub(super) fn update(&mut self, id: u64, urls: &[String]) -> Result<(), ServiceError> {
         addrs(urls)?;
         let info = self.find(id)?;

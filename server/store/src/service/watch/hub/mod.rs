@@ -294,6 +294,8 @@ impl Dispatcher {
         let step = store.options().budgets.step;
         let view = self.view_to_read(store.node().read(Consistency::Stale).await?)?;
         self.update_swept_view(hub, &view)?;
+        // The term in a response must not be older than its events. An error recurs in the query below.
+        drop(store.observe_cutover(&view));
         let mut events = Vec::new();
         let (is_done, auth_revision) = view.query(|state| {
             let is_drained = self.run_commands(hub, quorate_kv::revision(state), step);

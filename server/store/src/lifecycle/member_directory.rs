@@ -1,0 +1,140 @@
+//! Gives `member/` the meaning that it has for etcd's operators, in the etcd dialect.
+//!
+//! If they have deleted or replaced it, the node must not serve its former data. Where the intent is clear, it moves
+//! that data into a directory `set-aside-N`. Otherwise it refuses to start. It never deletes the data.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use quorate::inside::tokio::RealDisk;
+use quorate::inside::{has_data, is_node_file};
+use quorate::{InitialState, StartError, Storage};
+use quorate_core::disk::Disk;
+use quorate_kv::etcd::{EtcdDirectory, MemberChange, is_migration_file};
+
+use super::settings::Settings;
+use crate::migration::{await_admission, peer_addresses};
+
+const SET_ASIDE: &str = "set-aside";
+/// Has the files until all are moved. A start that finds it completes the move.
+const SETTING_ASIDE: &str = "set-aside.partial";
+
+/// Acts on a change of `member/`, before the node opens its data.
+pub(super) fn follow_change(settings: &mut Settings) -> Result<(), StartError> {
+    let Storage::Dir(dir) = settings.node.storage.clone() else { return Ok(()) };
+    let failed = |error| StartError::Io { path: dir.clone(), error };
+    if dir.join(SETTING_ASIDE).is_dir() {
+        set_aside(&dir, "an earlier start was interrupted while it gave up its data")?;
+    }
+    if !settings.has_etcd_marker {
+        return Ok(());
+    }
+    let files = EtcdDirectory::new(RealDisk, &dir, settings.migration.wal_dir.as_deref());
+    // An unreadable directory is reported when the node starts.
+    let Ok(has_data) = has_data(&dir) else { return Ok(()) };
+    if !has_data {
+        return files.remove_stamp().map_err(failed);
+    }
+    let joins = settings.node.initial_state == InitialState::Existing && !settings.node.force_new_cluster;
+    let why = match files.member_change().map_err(failed)? {
+        None => return Ok(()),
+        Some(MemberChange::Restored) => return set_aside(&dir, "member/ was replaced by a restored one"),
+        Some(MemberChange::Deleted) if joins => {
+            await_admission(&mut settings.node);
+            return set_aside(&dir, "member/ was deleted, so this node waits for `etcdctl member add`");
+        }
+        Some(MemberChange::Deleted) => {
+            "member/ was deleted, but the data is in the directory above it. To start without data, empty that \
+             directory; to join a cluster again, add --initial-cluster-state existing"
+        }
+        Some(MemberChange::Database) => {
+            "member/ was replaced by files of etcd, which this node would ignore. To restore a snapshot, use \
+             etcdutl; to migrate the files, move everything but member/ away"
+        }
+        Some(MemberChange::Copy) => {
+            "member/ was replaced by a copy, which has no data: that is in the directory above member/. To go back, \
+             use a copy of the whole data directory, or restore a snapshot"
+        }
+    };
+    let stamp = files.stamp_path();
+    Err(StartError::Config(format!(
+        "{}: {why}. To ignore member/ and continue with the data that Quorate had, remove {}. Nothing was changed",
+        dir.display(),
+        stamp.display()
+    )))
+}
+
+/// Renews `member/snap/db` and its stamp. The node itself does not need them.
+pub(super) async fn mark(storage: &Storage) {
+    write_marker(storage, |files| files.mark(rand::random())).await;
+}
+
+/// The same at a stop. If `member/` was changed while the node ran, the next start must still notice.
+pub(super) async fn mark_if_unchanged(storage: &Storage) {
+    write_marker(storage, |files| if files.member_change()?.is_none() { files.mark(rand::random()) } else { Ok(()) })
+        .await;
+}
+
+async fn write_marker(storage: &Storage, write: fn(&EtcdDirectory<RealDisk>) -> io::Result<()>) {
+    let Storage::Dir(dir) = storage else { return };
+    let files = EtcdDirectory::new(RealDisk, dir, None);
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(move || write(&files)).await {
+        tracing::warn!("cannot write the marker file member/snap/db in {}: {error}", dir.display());
+    }
+}
+
+fn set_aside(dir: &Path, why: &str) -> Result<(), StartError> {
+    let _lock = RealDisk.lock(dir).map_err(|error| match error.kind() {
+        io::ErrorKind::WouldBlock => StartError::Locked(dir.to_owned()),
+        _ => StartError::Io { path: dir.to_owned(), error },
+    })?;
+    let moved = move_data(dir).map_err(|error| StartError::Io { path: dir.join(SETTING_ASIDE), error })?;
+    tracing::warn!(
+        "{why}. Its former data is now in {}, which is a data directory of its own; delete it once it is not needed",
+        moved.display()
+    );
+    Ok(())
+}
+
+/// Returns the new place. It can be repeated after a crash.
+fn move_data(dir: &Path) -> io::Result<PathBuf> {
+    let partial = dir.join(SETTING_ASIDE);
+    RealDisk.create_dir_all(&partial)?;
+    let names = RealDisk.list(dir)?;
+    for name in &names {
+        if is_node_file(name) || is_migration_file(name) || name == peer_addresses::FILE_NAME {
+            fs::rename(dir.join(name), partial.join(name))?;
+        }
+    }
+    // These describe a member/ that stays behind.
+    for name in RealDisk.list(&partial)?.iter().filter(|name| is_migration_file(name)) {
+        fs::remove_file(partial.join(name))?;
+    }
+    RealDisk.sync_dir(&partial)?;
+    RealDisk.sync_dir(dir)?;
+    let mut unused = (1..=names.len()).map(|number| format!("{SET_ASIDE}-{number}"));
+    let target = dir.join(unused.find(|name| !names.contains(name)).expect("one of the names is the partial one"));
+    fs::rename(&partial, &target)?;
+    RealDisk.sync_dir(dir)?;
+    Ok(target)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_interrupted_move_is_completed_and_other_files_stay() {
+        let dir = tempfile::TempDir::new().unwrap();
+        for subdirectory in ["store", "member", "set-aside-1", SETTING_ASIDE] {
+            fs::create_dir(dir.path().join(subdirectory)).unwrap();
+        }
+        for file in ["bootstrap", "member-stamp", "peer-addresses", "notes", "set-aside.partial/identity"] {
+            fs::write(dir.path().join(file), file).unwrap();
+        }
+        let moved = move_data(dir.path()).unwrap();
+        assert_eq!(RealDisk.list(dir.path()).unwrap(), ["member", "notes", "set-aside-1", "set-aside-2"]);
+        assert_eq!(RealDisk.list(&moved).unwrap(), ["bootstrap", "identity", "peer-addresses", "store"]);
+    }
+}
