@@ -209,10 +209,15 @@ impl ServerConfig {
     /// The audit log cannot be opened.
     pub fn builder(&self) -> Result<Builder, StartError> {
         let audit = self.audit_log.as_deref().map(AuditLog::open).transpose().map_err(StartError::Config)?;
+        Ok(Builder::from(Settings { auditor: audit.map(|audit| Box::new(audit) as _), ..self.settings() }))
+    }
+
+    /// The settings of the store, without the audit log. Nothing is opened.
+    pub(crate) fn settings(&self) -> Settings {
         let config = self.clone();
         let mut options = self.options;
         options.budgets.memory_bytes = self.memory_limit();
-        Ok(Builder::from(Settings {
+        Settings {
             node: self.unscaled_node_config(&[]),
             options,
             listeners: self.listeners(),
@@ -224,9 +229,9 @@ impl ServerConfig {
             has_etcd_marker: self.etcd.is_some(),
             migration: self.migration.clone(),
             root_password: self.root_password.clone(),
-            auditor: audit.map(|audit| Box::new(audit) as _),
+            auditor: None,
             slow_threshold: self.slow_threshold,
-        }))
+        }
     }
 
     fn unscaled_node_config(&self, api_bound: &[Address]) -> NodeConfig {

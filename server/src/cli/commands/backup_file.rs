@@ -123,7 +123,8 @@ impl Converted {
         let unverified = "the file has no SHA-256 at its end, so corrupt values cannot be detected. If it is a copy of \
                           member/snap/db, it lacks the writes that were only in etcd's WAL";
         let unverified = (!self.has_hash).then(|| unverified.to_owned());
-        unverified.into_iter().chain(large_values_warning(self.summary.large_keys)).collect()
+        let large_values = large_values_warning(self.summary.large_keys);
+        [unverified, large_values, self.summary.renaming()].into_iter().flatten().collect()
     }
 }
 

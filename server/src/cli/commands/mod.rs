@@ -15,6 +15,7 @@ mod lock;
 mod maintenance;
 mod manual;
 mod member_wait;
+mod migrate;
 mod process_tree;
 pub(crate) mod ready;
 pub(crate) mod request;

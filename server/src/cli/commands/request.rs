@@ -15,6 +15,7 @@ use super::kv::KvCmd;
 use super::lock::{Lock, LockWatchdog};
 use super::maintenance::MaintenanceCmd;
 use super::manual::{CommandBuilder, Completions, ManPages};
+use super::migrate::Migrate;
 use super::ready::Ready;
 use super::status::Status;
 use super::tls::{self, TlsCmd};
@@ -57,6 +58,8 @@ pub(crate) enum AdminCmd {
     Rbac(RbacCmd),
     /// Write the keys, leases and users of a running etcd to a new file for `quorate restore`
     Import(ImportCmd),
+    /// Check whether a running etcd member can be migrated in place. Changes nothing
+    Migrate(Migrate),
     /// `quorate backup` with `--keep`, `--format` or `--output`
     #[command(skip)]
     Backup(BackupJob),
@@ -106,6 +109,7 @@ impl Request {
             AdminCmd::Lock(command) => return command.run(console).await,
             AdminCmd::LockGuard(command) => return command.run().await,
             AdminCmd::Verify(command) => return command.run(console).await,
+            AdminCmd::Migrate(command) => return command.run(console).await,
             AdminCmd::Status(command) => return command.run(console).await,
             AdminCmd::Member(command) => return command.run(console).await,
             AdminCmd::Leader(command) => command.run().await?,
