@@ -34,11 +34,17 @@ build_release() {
     rm -rf "$target"
 }
 
+# need_released_binary <commit>: sets $released to the binary of this release.
+need_released_binary() {
+    released="$CARGO_TARGET_DIR/releases/quorate-${1:0:7}"
+    need_test_binary
+    [ -x "$released" ] || build_release "$1" "$released"
+}
+
 # upgrade_from <commit>: runs the tests of tests/e2e/tests/upgrade.rs that name this release.
 upgrade_from() {
     export E2E_RELEASES="$CARGO_TARGET_DIR/releases"
-    need_test_binary
-    [ -x "$E2E_RELEASES/quorate-${1:0:7}" ] || build_release "$1" "$E2E_RELEASES/quorate-${1:0:7}"
+    need_released_binary "$1"
     E2E_QUORATE="$quorate" selected_tests --test e2e -- --ignored "upgrade::from_${1:0:7}"
 }
 

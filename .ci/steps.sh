@@ -263,7 +263,9 @@ step_slow_clients() {
 }
 
 step_migration() {
-    with_release tests/compat/run migration routines swap
+    # The release that did not record the end of etcd's log.
+    need_released_binary 3feb57240fd3cd0617c8881128870254237a06eb
+    RELEASE="$released" with_release tests/compat/run migration routines swap
     tests/compat/kubernetes/migrate "$quorate" "$cache" "${MIGRATION_MEGABYTES:-100}"
 }
 

@@ -1,6 +1,7 @@
 """scenarios.py QUORATE ETCD_35 ETCD_34 [NAME…]: prints `passed NAME` or `failed NAME` for each scenario.
 
 ETCD_35 and ETCD_34 are folders with etcd and its tools. SEEDS is the number of generated stores for each version.
+RELEASE names a binary of 3feb572, for the scenario that upgrades from it.
 """
 
 import glob
@@ -10,59 +11,29 @@ import random
 import shutil
 import signal
 import socket
-import sys
 import threading
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 
+import continuity
+import odd_states
+import preflight
 from harness.nodes import kill_started, until
 from nodes import HTTP, Member, b64, cluster, run
+from programs import (
+    BINARY,
+    JUMP,
+    MIGRATE,
+    QUORATE,
+    SELECTED,
+    VERSIONS,
+    assert_denied,
+    kill_all,
+    restore,
+    start_all,
+    with_client_urls,
+)
 from stores import add_users, assert_same, contents, fill
-
-BINARY, ETCD35, ETCD34, *SELECTED = sys.argv[1:]
-QUORATE = [BINARY, "--dialect=etcd"]
-MIGRATE = [*QUORATE, "--migrate-from-etcd"]
-JUMP = 10**9
-
-
-class Etcd:
-    def __init__(self, folder, offline_tool):
-        self.program = [f"{folder}/etcd", "--bcrypt-cost=4"]
-        self.ctl, self.utl = f"{folder}/etcdctl", f"{folder}/{offline_tool}"
-
-    def save(self, node, file, *flags):
-        run(self.ctl, "--endpoints", node.url, *flags, "snapshot", "save", file)
-        return file
-
-    def restore(self, file, node):
-        run(self.utl, "snapshot", "restore", file, *node.etcd_identity())
-
-
-VERSIONS = {"3.5": Etcd(ETCD35, "etcdutl"), "3.4": Etcd(ETCD34, "etcdctl")}
-
-
-def restore(file, node, *flags, fails=False):
-    return run(
-        BINARY,
-        "restore",
-        file,
-        "--dialect=etcd",
-        *node.etcd_identity(),
-        f"--listen-peer-urls={node.peer_url}",
-        *flags,
-        fails=fails,
-    )
-
-
-def start_all(nodes, program, *flags):
-    return [node.wait_ready() for node in [node.start(program, *flags) for node in nodes]]
-
-
-def kill_all(nodes):
-    for node in nodes:
-        node.process.kill()
-    for node in nodes:
-        node.process.wait()
 
 
 def round_trip(here, etcd, seed):
@@ -105,15 +76,6 @@ def round_trip(here, etcd, seed):
     last.call("auth/user/changepw", name="ann", password="new")
     assert "were set in Quorate: ann\n" in run(BINARY, "verify", etcd.save(last, f"{here}/last.db", root))
     assert "marker" in run(BINARY, "verify", f"{last.data}/member/snap/db", fails=True)
-
-
-def assert_denied(action, text):
-    try:
-        action()
-    except OSError as error:
-        assert text in str(error), error
-    else:
-        raise AssertionError(f"no error {text!r}")
 
 
 def in_place_after_a_crash(here, etcd):
@@ -176,11 +138,10 @@ def in_place_after_a_crash(here, etcd):
     # A member loses Quorate's files, and keeps etcd's.
     for path in set(glob.glob(f"{nodes[0].data}/*")) - {f"{nodes[0].data}/member"}:
         shutil.rmtree(path) if os.path.isdir(path) else os.remove(path)
-    until("it has an identity", lambda log=nodes[0].start(MIGRATE).log: "serving the API" in log())
-    nodes[0].stop()
-    nodes[0].start(MIGRATE)
+    nodes[0].start(MIGRATE).fails_with("that node's data is missing")
+    shutil.rmtree(f"{nodes[0].data}/member")
+    nodes[0].start(MIGRATE, "--initial-cluster-state=existing")
     start_all(nodes[1:], QUORATE)
-    assert "has lost its data" in nodes[0].log()
     until("it is removed", lambda: nodes[1].call("cluster/member/remove", ID=headers[0]["member_id"]))
     nodes[1].call("cluster/member/add", peerURLs=[nodes[0].peer_url])
     assert nodes[0].wait_ready().revision() == revision + 1
@@ -205,11 +166,6 @@ def no_response_before_the_data(here, etcd):
     with ThreadPoolExecutor(len(nodes)) as pool:
         responses = list(pool.map(first_response, nodes))
     assert responses == [("1", str(revision))] * len(nodes), responses
-
-
-def with_client_urls(node):
-    members = node.call("cluster/member/list")["members"]
-    return all("clientURLs" in member for member in members) and members
 
 
 def in_place_with_changed_members(here, etcd):
@@ -342,6 +298,20 @@ def scenarios():
         yield f"in-place-after-a-crash-{version}", in_place_after_a_crash, etcd
         yield f"in-place-with-changed-members-{version}", in_place_with_changed_members, etcd
         yield f"on-every-member-with-etcdutl-{version}", on_every_member, etcd, "etcdutl"
+        yield f"nothing-goes-backwards-{version}", continuity.nothing_goes_backwards, etcd
+        yield f"stale-flags-and-a-new-name-{version}", continuity.stale_flags_and_a_new_name, etcd
+        yield f"forced-survivor-{version}", continuity.forced_survivor, etcd
+        yield f"denied-writes-and-odd-names-{version}", odd_states.denied_writes_and_odd_names, etcd
+        yield f"v2-keys-{version}", odd_states.v2_keys, etcd
+        yield f"diverged-members-{version}", odd_states.diverged_members, etcd
+        yield f"preflight-under-load-{version}", preflight.under_load, etcd
+    if release := os.environ.get("RELEASE"):
+        yield "migrated-by-3feb572", continuity.migrated_by_a_release, VERSIONS["3.5"], release
+    yield "watch-after-a-restore", continuity.watch_after_a_restore, VERSIONS["3.5"]
+    yield "one-key-twice-in-a-revision", odd_states.one_key_twice_in_a_revision, VERSIONS["3.5"]
+    yield "users-only-in-the-wal", odd_states.users_only_in_the_wal, VERSIONS["3.5"]
+    yield "voter-that-never-started", odd_states.voter_that_never_started, VERSIONS["3.5"]
+    yield "preflight-failures", preflight.failures, VERSIONS["3.5"]
     yield "no-response-before-the-data", no_response_before_the_data, VERSIONS["3.5"]
     yield "on-every-member-with-quorate", on_every_member, VERSIONS["3.5"], "quorate"
     yield "on-every-member-without-the-flag", on_every_member_without_the_flag, VERSIONS["3.5"]

@@ -21,7 +21,7 @@ etcd3: {hosts: "${api[n1]},${api[n2]},${api[n3]}"}
 restapi: {listen: "127.0.0.1:${rest_port[$1]}"}
 watchdog: {mode: "off"}
 bootstrap:
-  dcs: {ttl: $ttl_s, loop_wait: 2, retry_timeout: 14, synchronous_mode: true}
+  dcs: {ttl: $ttl_s, loop_wait: 2, retry_timeout: ${retry_timeout_s:-14}, synchronous_mode: true}
   initdb: [no-sync, {locale: C}]
 postgresql:
   listen: 127.0.0.1:${sql_port[$1]}

@@ -20,13 +20,29 @@ identity() {
         --initial-cluster "$initial_cluster" --initial-cluster-token "$cluster_token")
 }
 
-# start_member <name> <program...>: every program gets the same flags.
-start_member() {
+# member_flags <name>: sets $member_flags, which are the same for every program.
+member_flags() {
     identity "$1"
     tls_flags "$1"
     [ "$scheme" = http ] || tls_flags+=(--peer-client-cert-auth)
-    start "$1" "${@:2}" "${identity[@]}" "${tls_flags[@]}" --quota-backend-bytes 8589934592 \
-        --listen-peer-urls "$scheme://${peer[$1]}" --{listen,advertise}-client-urls="$scheme://${api[$1]}"
+    member_flags=("${identity[@]}" "${tls_flags[@]}" --quota-backend-bytes 8589934592
+        --listen-peer-urls "$scheme://${peer[$1]}" --{listen,advertise}-client-urls="$scheme://${api[$1]}")
+}
+
+start_member() { # <name> <program...>
+    member_flags "$1"
+    start "$1" "${@:2}" "${member_flags[@]}"
+}
+
+# Runs the preflight on every member, and leaves the last report in preflight.json.
+preflight() {
+    local node
+    if is_etcd; then return; fi
+    for node in "${nodes[@]}"; do
+        member_flags "$node"
+        "$binary" migrate --check -o json "${member_flags[@]}" >preflight.json 2>preflight.log ||
+            fail "the preflight passes on $node: $(cat preflight.json)"
+    done
 }
 
 start_etcd() {

@@ -15,6 +15,7 @@ start_used_etcd() {
 }
 
 migrate() {
+    preflight
     swap TERM n1
     is_etcd || soon grep 'waiting for .* to bootstrap the cluster' n1.log || fail "the first node waits for the others"
     # While clients watch, etcd takes 7 or 14 s to shut down, which alone can exceed Patroni's `retry_timeout`.
