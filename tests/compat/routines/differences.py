@@ -39,13 +39,16 @@ def adjust_force_flag(setup, runs_quorate, member_count):
 
 
 def rearm_force_flag(side, machine):
-    """Quorate forces again only after a start without the flag. It has to log that, and the operator then complies."""
+    """Quorate forces again only after a start without the flag. It has to log that, and the operator then complies.
+
+    The flag is still armed if the earlier start has found a quorum. The node then serves, and logs no way out.
+    """
     if not {"--dialect=etcd", "--force-new-cluster=true"} <= set(machine.process.args):
         return
     machine.flags["force-new-cluster"] = "true"
     machine.setup.has_forced = True
     side.start([machine.name])
-    side.wait("the log has the way out", lambda: "after a start without it" in machine.log())
+    side.wait("a way out in the log", lambda: "after a start without it" in machine.log() or machine.is_ready())
     side.stop([machine.name])
     del machine.flags["force-new-cluster"]
     side.start([machine.name])

@@ -13,13 +13,14 @@ from pathlib import Path
 
 import refusals
 from comparison import Comparison
-from generator import generate
+from generator import WEIGHTS, generate
 from harness.nodes import kill_started
 from machine import Failure
 from side import Exited
 
 BINARY, TOOLS, OUTPUT, *SELECTED = sys.argv[1:]
-DEFAULT_SEEDS = ["1..10"]
+# Together they draw every routine. Seeds 11 and 462 have a second forced cluster and a second member update.
+DEFAULT_SEEDS = [1, 2, 3, 7, 8, 10, 11, 379, 462]
 IS_ETCD = subprocess.check_output([BINARY, "--version"], timeout=60).startswith(b"etcd Version")
 
 
@@ -56,7 +57,10 @@ def sequences():
     if replay := os.environ.get("REPLAY"):
         yield "replay", [json.loads(line) for line in Path(replay).read_text().splitlines()]
         return
-    for selection in SELECTED or DEFAULT_SEEDS:
+    if not SELECTED:
+        missing = set(WEIGHTS) - {step["do"] for seed in DEFAULT_SEEDS for step in generate(seed)}
+        assert not missing, f"choose default seeds that also draw {missing}"
+    for selection in SELECTED or map(str, DEFAULT_SEEDS):
         first, _, last = selection.partition("..")
         for seed in range(int(first), int(last or first) + 1):
             yield f"seed-{seed}", generate(seed)
