@@ -56,6 +56,11 @@ def rearm_force_flag(side, machine):
     side.stop([machine.name])
 
 
+def learners_that_outlast_force(side):
+    """Quorate forces nothing if it finds a quorum, as a sole voter does. The operator has to remove the learners."""
+    return side.before.learners if side.runs_quorate and len(side.before.voters) == 1 else set()
+
+
 def flags_at_start(setup):
     """On a directory that Quorate has created, --initial-advertise-peer-urls applies at every start."""
     if setup.is_native and "initial-advertise-peer-urls" in setup.flags:

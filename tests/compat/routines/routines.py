@@ -94,6 +94,10 @@ def force(side, machine, signal, leave_flag):
     side.start([machine])
     if not leave_flag:
         _set_force_flag(survivor, False)
+    for learner in side.each(differences.learners_that_outlast_force(side)):
+        side.wait("the survivor is ready", survivor.is_ready)
+        if "nothing is forced" in survivor.log():
+            _remove_member(side, _entry_of(side, learner.name)["ID"])
 
 
 # ---- Cold copies
@@ -235,7 +239,7 @@ def remove(side, machine, stop_first):
         side.stop([machine])
     # The member may now exit by itself.
     side.started.discard(machine)
-    _change_members(side, "remove", {"ID": member_id}, lambda listed: all(entry["ID"] != member_id for entry in listed))
+    _remove_member(side, member_id)
     side.machines[machine].stop()
 
 
@@ -277,6 +281,10 @@ def replace_learner(side, machine):
     own = side.machines[machine]
     own.setup.peer_url = own.new_url()
     add(side, machine, wipe="whole", learner=True)
+
+
+def _remove_member(side, member_id):
+    _change_members(side, "remove", {"ID": member_id}, lambda listed: all(entry["ID"] != member_id for entry in listed))
 
 
 def _change_members(side, method, request, is_done):
