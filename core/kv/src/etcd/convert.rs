@@ -62,7 +62,7 @@ pub struct Summary {
     pub users: u64,
     /// The users whose passwords were set in Quorate, so that etcd cannot verify them.
     pub argon2_users: Vec<String>,
-    /// The users and roles whose names are not UTF-8, by their [new names](schema::name).
+    /// The users and roles whose names are not UTF-8, by their new names.
     pub renamed: Vec<String>,
     /// The number of roles.
     pub roles: u64,

@@ -47,6 +47,8 @@ const USES: &[(&str, &str)] = &[
     ("verify", r#""b$c0""#),
     ("restore", r#""b$c0" --data-dir "d$c0""#),
     ("inspect", r#""d$c0""#),
+    // The check fails without etcd's data, and prints its report.
+    ("migrate", r#"--check --data-dir "d$c0" | cat"#),
     ("import", r#""i$c0" --from $QUORATE_API"#),
     ("bench", "--seconds 1 --warm-up 0 --clients 1"),
     ("tls init", r#"--dir "t$c0""#),

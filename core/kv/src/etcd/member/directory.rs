@@ -19,7 +19,6 @@ use quorate_core::probe;
 
 use super::MemberData;
 use super::marker::{Marker, TEXT_BYTES_MAX};
-use super::stamp::STAMP;
 use super::wal::{Wal, WalFile, WalPosition, sequence_of};
 use crate::etcd::bolt::BoltReader;
 use crate::etcd::error::{EtcdError, EtcdResult, corrupt};
@@ -28,6 +27,8 @@ use crate::etcd::schema;
 const MIGRATING: &str = "migrating";
 /// The second line of that file, if the migration forces a new cluster.
 const FORCED: &str = "forced\n";
+/// See [`stamp`](super::stamp).
+const STAMP: &str = "member-stamp";
 const DATABASE: &str = "db";
 /// The marker, until it takes the place of the database.
 const NEW_MARKER: &str = "db.new";
@@ -129,6 +130,11 @@ impl<D: Disk> EtcdDirectory<D> {
     /// The directory cannot be read.
     pub fn is_migrating(&self) -> io::Result<bool> {
         Ok(self.started_migration()?.is_some())
+    }
+
+    /// An operator removes this file to continue with the node's data, whatever is in `member/`.
+    pub fn stamp_path(&self) -> PathBuf {
+        self.dir.join(STAMP)
     }
 
     /// The files that a running etcd has locked: its database, and its WAL files. `None` without etcd's database.

@@ -5,14 +5,12 @@
 //! is rewritten. The directory of an earlier release has no stamp, and is not checked until it has one.
 
 use std::io;
-use std::path::PathBuf;
 
 use quorate_core::disk::{Disk, read_file, replace_file};
 
 use super::directory::{Database, EtcdDirectory, missing_is_none};
 use super::marker::Marker;
 
-pub(super) const STAMP: &str = "member-stamp";
 const HEADING: &str = "Quorate refuses to start if member/snap/db has none of these generations.\n";
 
 /// What has happened to `member/` since the node last ran.
@@ -90,11 +88,6 @@ impl<D: Disk> EtcdDirectory<D> {
             Some(()) => self.disk.sync_dir(&self.dir),
             None => Ok(()),
         }
-    }
-
-    /// An operator removes this file to continue with the node's data, whatever is in `member/`.
-    pub fn stamp_path(&self) -> PathBuf {
-        self.dir.join(STAMP)
     }
 
     fn write_stamp(&self, generations: &[u64]) -> io::Result<()> {

@@ -1,7 +1,7 @@
 //! Reads the files of a member on which etcd is running, for the check before a migration.
 //!
-//! etcd reuses the pages that a commit has freed, and purges WAL files. So any read may find what looks like corruption,
-//! and is then repeated. The counts are those of no single moment.
+//! etcd reuses the pages that a commit has freed, and purges WAL files. So any read may find what looks like
+//! corruption, and is then repeated. The counts are those of no single moment.
 
 use bytes::Bytes;
 use quorate_core::disk::Disk;

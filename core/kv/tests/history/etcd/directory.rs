@@ -22,8 +22,8 @@ fn restored() -> Files {
 }
 
 fn remove_all(disk: &MemoryDisk, dir: &str) {
-    for name in disk.list(dir.as_ref()).unwrap() {
-        disk.remove(&Path::new(dir).join(name)).unwrap();
+    for name in disk.list(dir.as_ref()).expect("a listing never fails") {
+        disk.remove(&Path::new(dir).join(name)).expect("it was listed");
     }
 }
 

@@ -62,10 +62,13 @@ fn migrate(files: Files) -> Result<Rows, String> {
 
 /// The differences that the member with the first files finds in the member `b`, which has the second.
 fn differences(own: Files, other: Files) -> String {
-    let state = |files| read(files).and_then(|data| data.committed_state([1; 32], &small_scratch())).unwrap();
-    let own = state(own);
-    let others = [("b".to_owned(), state(other).digest().unwrap())].into();
-    own.compare(&own.digest().unwrap(), &others).unwrap().differences.join("; ")
+    let state = |files| read(files)?.committed_state([1; 32], &small_scratch());
+    let compare = || {
+        let own = state(own)?;
+        let others = [("b".to_owned(), state(other)?.digest()?)].into();
+        own.compare(&own.digest()?, &others)
+    };
+    compare().expect("the files are valid").differences.join("; ")
 }
 
 /// The header of an entry. etcd's auth revision is greater by one than that of the store.
@@ -124,7 +127,8 @@ proptest! {
         let lagging = wal.with_database(db.clone());
         let replaying = wal.clone().commit(index).with_database(db.clone());
         let current = wal.clone().commit(index).with_database(database(&store.state.rows, index));
-        for (own, other) in [(&current, &lagging), (&replaying, &lagging), (&replaying, &current), (&lagging, &current)] {
+        let pairs = [(&current, &lagging), (&replaying, &lagging), (&replaying, &current), (&lagging, &current)];
+        for (own, other) in pairs {
             prop_assert_eq!(differences(own.clone(), other.clone()), "");
         }
         let rows = migrate(wal.with_database(db)).expect("it is valid");

@@ -93,7 +93,12 @@ impl Service {
     }
 
     pub(crate) async fn update_member(&self, id: u64, urls: &[String]) -> Result<Vec<MemberInfo>> {
-        self.set_members(|table| table.update(id, urls).map(|()| table.list())).await
+        let all = self.set_members(|table| table.update(id, urls).map(|()| table.list())).await?;
+        // The operator may restart this node at once, and it may have no peer that would look for it.
+        if let Some(own) = all.iter().find(|info| info.id == id && info.node == Some(self.node.node_id())) {
+            self.store_peer_addrs(own).await;
+        }
+        Ok(all)
     }
 
     pub(crate) async fn remove_member(&self, id: u64) -> Result<Vec<MemberInfo>> {
