@@ -36,6 +36,9 @@ pub(super) fn check(calls: &[ClusterCall<'_>], coverage: &mut Coverage) -> Resul
             ClusterRequest::Probe(_) | ClusterRequest::Health => HEALTH_IS_TRUE,
             _ => STATUS_IS_TRUE,
         };
+        if reports_no_state(call, result) {
+            continue;
+        }
         let states: Vec<_> = match result {
             Ok(ClusterResponse::Backup { index, .. } | ClusterResponse::Status { index, .. }) => {
                 call.state_at(*index).into_iter().collect()
@@ -52,6 +55,14 @@ pub(super) fn check(calls: &[ClusterCall<'_>], coverage: &mut Coverage) -> Resul
     }
     check_recovery(calls)?;
     compare_hashes(calls, coverage)
+}
+
+/// A node that has applied nothing has no state. That differs from the state at index 0 in a migrated or restored
+/// cluster. Only its own diagnostics may show it, and never as healthy.
+fn reports_no_state(call: &ClusterCall<'_>, result: Result<&ClusterResponse, Rejection>) -> bool {
+    use ClusterResponse::{Health, Metrics};
+    call.call.node_index == 0
+        && matches!(result, Ok(Health { is_healthy: false, revision: 0, .. } | Metrics { revision: 0 }))
 }
 
 /// What the model has, for a result that does not describe this state.

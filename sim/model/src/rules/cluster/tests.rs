@@ -120,6 +120,25 @@ fn hashes_of_one_revision_are_equal() {
 }
 
 #[test]
+fn a_node_without_a_state_is_not_healthy_and_has_revision_0_in_a_migrated_cluster_too() {
+    let mut run = cluster();
+    run.calls.clear();
+    for entry in &mut run.log {
+        entry.index = 0;
+    }
+    run.append(ModelCommand::Tick);
+    let violated_at = |node_index, is_healthy| {
+        let mut run = run.clone();
+        let health = ClusterResponse::Health { is_healthy, reason: String::new(), revision: 0, members: [].into() };
+        run.call_with(Health.into(), ok(health)).node_index = node_index;
+        run.violated()
+    };
+    assert_eq!(violated_at(0, false), None);
+    assert_eq!(violated_at(0, true), Some(HEALTH_IS_TRUE));
+    assert_eq!(violated_at(3, false), Some(HEALTH_IS_TRUE));
+}
+
+#[test]
 fn health_reflects_members_and_alarms() {
     let mut run = cluster();
     assert_eq!(violated(&run, Health, health(true)), None);
