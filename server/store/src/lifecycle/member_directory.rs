@@ -20,29 +20,51 @@ const SET_ASIDE: &str = "set-aside";
 /// Has the files until all are moved. A start that finds it completes the move.
 const SETTING_ASIDE: &str = "set-aside.partial";
 
+/// How a node starts.
+#[derive(PartialEq, Eq)]
+enum Start {
+    AsConfigured,
+    AwaitingAdmission,
+}
+
 /// Acts on a change of `member/`, before the node opens its data.
-pub(super) fn follow_change(settings: &mut Settings) -> Result<(), StartError> {
+pub(super) async fn follow_change(settings: &mut Settings) -> Result<(), StartError> {
     let Storage::Dir(dir) = settings.node.storage.clone() else { return Ok(()) };
-    let failed = |error| StartError::Io { path: dir.clone(), error };
-    if dir.join(SETTING_ASIDE).is_dir() {
-        set_aside(&dir, "an earlier start was interrupted while it gave up its data")?;
-    }
-    if !settings.has_etcd_marker {
-        return Ok(());
-    }
-    let files = EtcdDirectory::new(RealDisk, &dir, settings.migration.wal_dir.as_deref());
-    // An unreadable directory is reported when the node starts.
-    let Ok(has_data) = has_data(&dir) else { return Ok(()) };
-    if !has_data {
-        return files.remove_stamp().map_err(failed);
-    }
+    let wal_dir = settings.migration.wal_dir.as_deref();
+    let files = settings.has_etcd_marker.then(|| EtcdDirectory::new(RealDisk, &dir, wal_dir));
     let joins = settings.node.initial_state == InitialState::Existing && !settings.node.force_new_cluster;
+    let path = dir.clone();
+    // It may read all of etcd's database, and an application's tasks share the runtime.
+    let examined = tokio::task::spawn_blocking(move || examine(&dir, files, joins)).await;
+    let start = examined.map_err(|error| StartError::Io { path, error: error.into() })??;
+    if start == Start::AwaitingAdmission {
+        await_admission(&mut settings.node);
+    }
+    Ok(())
+}
+
+/// `files` is `None` outside of the etcd dialect.
+fn examine(dir: &Path, files: Option<EtcdDirectory<RealDisk>>, joins: bool) -> Result<Start, StartError> {
+    let failed = |error| StartError::Io { path: dir.to_owned(), error };
+    if dir.join(SETTING_ASIDE).is_dir() {
+        set_aside(dir, "an earlier start was interrupted while it gave up its data")?;
+    }
+    let Some(files) = files else { return Ok(Start::AsConfigured) };
+    // An unreadable directory is reported when the node starts.
+    let Ok(has_data) = has_data(dir) else { return Ok(Start::AsConfigured) };
+    if !has_data {
+        files.remove_stamp().map_err(failed)?;
+        return Ok(Start::AsConfigured);
+    }
     let why = match files.member_change().map_err(failed)? {
-        None => return Ok(()),
-        Some(MemberChange::Restored) => return set_aside(&dir, "member/ was replaced by a restored one"),
+        None => return Ok(Start::AsConfigured),
+        Some(MemberChange::Restored) => {
+            set_aside(dir, "member/ was replaced by a restored one")?;
+            return Ok(Start::AsConfigured);
+        }
         Some(MemberChange::Deleted) if joins => {
-            await_admission(&mut settings.node);
-            return set_aside(&dir, "member/ was deleted, so this node waits for `etcdctl member add`");
+            set_aside(dir, "member/ was deleted, so this node waits for `etcdctl member add`")?;
+            return Ok(Start::AwaitingAdmission);
         }
         Some(MemberChange::Deleted) => {
             "member/ was deleted, but the data is in the directory above it. To start without data, empty that \

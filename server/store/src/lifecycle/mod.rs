@@ -40,7 +40,7 @@ use crate::service::{EtcdSeal, Service};
 
 /// The limit of a graceful shutdown. A supervisor may kill the process after 30 seconds.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(19);
-/// A slow disk needs the rest of that time for the log.
+/// A slow disk needs the rest of that time for the log. The marker's thread continues, and the runtime waits for it.
 const MARK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A node whose listeners are bound, and which has not started yet.
@@ -63,7 +63,7 @@ pub(crate) async fn bind(mut settings: Settings, routes: Option<AppRoutes>) -> R
     foreign_data::check(&settings.node.storage)?;
     let mut frontend = Frontend::new(&settings, routes)?;
     let etcd_locks = etcd_files::lock(&settings).await?;
-    member_directory::follow_change(&mut settings)?;
+    member_directory::follow_change(&mut settings).await?;
     let seal = match etcd_locks {
         Some(_) => settings.migration.prepare(&DynDisk::new(RealDisk), &mut settings.node).await?,
         None => None,
