@@ -9,8 +9,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use e2e::{DEADLINE, Process, Signal, TestDir, eventually, free_port, http, kv, output, pause, quorate};
-use serde_json::Value;
+use e2e::{DEADLINE, Process, Signal, TestDir, can_trace, eventually, free_port, http, kv, output, pause, quorate};
+use serde_json::{Value, json};
 
 const READY: &str = "ready to serve client requests";
 
@@ -369,4 +369,57 @@ fn a_changed_member_directory_is_never_ignored() {
     assert_eq!(start(&["--data-dir=new"], "that node's data is missing").wait().code(), Some(1));
     start(&["--initial-cluster-state=existing"], "waits for `etcdctl member add`").kill();
     serves_the_key(&["--data-dir=a.etcd/set-aside-1"]);
+}
+
+#[test]
+fn a_stop_on_a_slow_disk_outdates_a_copy_of_the_member_directory() {
+    if !can_trace() {
+        return;
+    }
+    let directory = TestDir::new("etcd-slow-marker");
+    let [client, peer] = std::array::from_fn(|_| free_port());
+    let marker = directory.path().join("a.etcd/member/snap/db");
+    let fast = etcd(&directory, "a", &[client], &[peer]);
+    let mut slow = Command::new("strace");
+    slow.args(["-D", "-f", "-qq", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e"]);
+    slow.args(["inject=fsync,fdatasync:delay_exit=1200000", "-P"])
+        .arg(directory.path().join("a.etcd/member-stamp.new"));
+    slow.arg(fast.get_program()).args(fast.get_args());
+    slow.current_dir(directory.path()).env("ETCD_NAME", "a").env("QUORATE_DIALECT", "etcd");
+    let mut node = Process::start(slow, &directory.path().join("a.log"));
+    wait_log(&node, READY);
+    let hot_copy = fs::read(&marker).expect("there is a marker");
+    node.signal(Signal::TERM);
+    assert_eq!(node.wait().code(), Some(0));
+
+    fs::write(&marker, hot_copy).expect("the directory is writable");
+    let node = Process::start(fast, &directory.path().join("a-again.log"));
+    wait_log(&node, "member/ was replaced by a copy");
+}
+
+#[test]
+fn an_updated_peer_url_is_stored_once_the_file_can_be_written() {
+    let directory = TestDir::new("etcd-peer-addresses");
+    let [client, peer, moved] = std::array::from_fn(|_| free_port());
+    let file = directory.path().join("a.etcd/peer-addresses");
+    let node = Process::start(etcd(&directory, "a", &[client], &[peer]), &directory.path().join("a.log"));
+    wait_log(&node, READY);
+    // As a migration leaves it.
+    fs::write(&file, format!("127.0.0.1:{peer}\n")).expect("the directory is writable");
+    let obstacle = file.with_added_extension("new");
+    fs::create_dir(&obstacle).expect("the directory is writable");
+    let mut client = http::Client::new(client, DEADLINE);
+    let members = client.send("POST", "/v3/cluster/member/list", Some(b"{}")).expect("it serves").json();
+    let update = json!({"ID": members["members"][0]["ID"], "peerURLs": [urls(&[moved])]}).to_string();
+    let updated = client.send("POST", "/v3/cluster/member/update", Some(update.as_bytes())).expect("it serves");
+    assert_eq!(updated.status, 200);
+    // Several rounds of maintenance fail.
+    pause(Duration::from_secs(1));
+    wait_log(&node, "cannot store the peer addresses");
+
+    fs::remove_dir(&obstacle).expect("the directory is writable");
+    eventually("the file has the new address", DEADLINE, || {
+        let stored = fs::read_to_string(&file).expect("the file is replaced atomically");
+        if stored == format!("127.0.0.1:{moved}\n") { Ok(()) } else { Err(stored) }
+    });
 }

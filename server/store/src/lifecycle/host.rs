@@ -2,9 +2,11 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::sync::Mutex;
 use std::time::SystemTime;
 use std::{fs, io};
 
+use quorate::inside::lock;
 use quorate::inside::tokio::RealDisk;
 use quorate::{NodeConfig, PeerMode, Storage};
 use quorate_kv::etcd::Scratch;
@@ -25,12 +27,14 @@ pub(super) struct LocalHost {
     storage: Storage,
     has_peer_tls: bool,
     certificates: Vec<CertSource>,
+    /// A request and the maintenance may replace that file at once, and would share its temporary name.
+    peer_addresses: Mutex<()>,
 }
 
 impl LocalHost {
     pub(super) fn new(config: &NodeConfig, certificates: Vec<CertSource>) -> Self {
         let has_peer_tls = config.peer_tls.is_some() && config.peer_mode != PeerMode::Accept;
-        Self { storage: config.storage.clone(), has_peer_tls, certificates }
+        Self { storage: config.storage.clone(), has_peer_tls, certificates, peer_addresses: Mutex::default() }
     }
 }
 
@@ -65,6 +69,7 @@ impl HostInfo for LocalHost {
 
     fn update_peer_addrs(&self, addrs: &[String]) -> io::Result<()> {
         let Storage::Dir(dir) = &self.storage else { return Ok(()) };
+        let _writing = lock(&self.peer_addresses);
         peer_addresses::update(&RealDisk, dir, addrs)
     }
 }

@@ -11,6 +11,7 @@ use quorate::Consistency;
 use quorate::inside::{Moment, Runtime};
 use quorate_kv::auth::AuthCommand;
 
+use super::members::OwnAddrs;
 use crate::service::{MemberTable, Result, Service};
 use crate::tuning::LOGIN;
 
@@ -36,7 +37,7 @@ impl Service {
         let mut logged = BTreeSet::new();
         let mut last_tick = Moment::now();
         let mut applied = self.node.applied();
-        let mut own_addrs = Vec::new();
+        let mut own_addrs = OwnAddrs::default();
         loop {
             Runtime::sleep(POLL_INTERVAL).await;
             let mut is_migrated = true;
@@ -71,7 +72,7 @@ impl Service {
                     continue;
                 }
             }
-            if !is_migrated {
+            if !is_migrated || own_addrs.has_failed() {
                 continue;
             }
             // All other work follows from an applied entry, even a new leader's.

@@ -9,6 +9,7 @@ use quorate::{Consistency, MemberError, NewMember, View};
 use quorate_kv::{KvCommand, KvError, MemberRegistry, MemberSlot};
 use rand::Rng;
 
+pub(super) use self::moves::OwnAddrs;
 pub(crate) use self::table::{MemberInfo, MemberTable};
 use crate::service::{Error, Idempotency, Result, Service, ServiceError};
 use crate::tuning::REJECTION;
@@ -96,7 +97,8 @@ impl Service {
         let all = self.set_members(|table| table.update(id, urls).map(|()| table.list())).await?;
         // The operator may restart this node at once, and it may have no peer that would look for it.
         if let Some(own) = all.iter().find(|info| info.id == id && info.node == Some(self.node.node_id())) {
-            self.store_peer_addrs(own).await;
+            // The change is committed. After a failure, the maintenance retries the write and logs the error.
+            drop(self.store_peer_addrs(own).await);
         }
         Ok(all)
     }
