@@ -161,6 +161,10 @@ fn bench_reports_its_operations() {
         |name: &str| rows.iter().find(|row| row["operation"] == name).and_then(|row| row["succeeded"].as_u64());
     assert!(succeeded("update") > Some(0) && succeeded("event") >= succeeded("update"), "{rows:?}");
     assert!(succeeded("list") > Some(0), "{rows:?}");
+    let done = bench("--load kubernetes --clients 1 --seconds 1 --warm-up 0 --keys 1200 --range-stream --json");
+    let rows: Vec<Value> = serde_json::from_slice(&done.stdout).expect("JSON");
+    let lists = rows.iter().find(|row| row["operation"] == "list").expect("there was a list");
+    assert_eq!(lists["succeeded"], 1, "{rows:?}");
     let history = e2e::http::get(node.api_port, "/cluster/history").expect("the node responds").json();
     assert_ne!(history["keep_bytes"], 1 << 30, "the limit follows from the volume");
 
@@ -196,7 +200,8 @@ fn bench_runs_each_grpc_load_within_its_prefix() {
     let written = "x".repeat(256);
     assert_eq!(Vec::from_iter(values.lines()), ["1", &written, &written]);
 
-    for flags in ["put --reads 50", "txn --rate 1", "put --compact-every 1", "leases --leases 1"] {
+    for flags in ["put --reads 50", "txn --rate 1", "put --compact-every 1", "put --range-stream", "leases --leases 1"]
+    {
         assert_eq!(run(&format!("bench --load {flags}")).status.code(), Some(2), "{flags}");
     }
     assert_eq!(run("bench --leases 5").status.code(), Some(2), "the default workload would write keys");

@@ -1,5 +1,5 @@
 //! The Kubernetes workload on etcd's API: updates conditional on a key's revision, one watcher with previous values per
-//! node, and full paginated lists at one revision.
+//! node, and full lists at one revision.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -9,7 +9,8 @@ use axum::http::{HeaderMap, header};
 use bytes::{Buf, Bytes};
 use quorate_kv::api::{Compare, CompareTarget, Operand, PutRequest, RangeRequest, RangeResponse};
 use quorate_kv::api::{Request, RequestOp, Response, TxnRequest, TxnResponse};
-use quorate_store::inside::etcd_messages::{CompactionRequest, WatchCreate, WatchKind, WatchRequest, WatchResponse};
+use quorate_store::inside::etcd_messages::{CompactionRequest, RangeStreamResponse};
+use quorate_store::inside::etcd_messages::{WatchCreate, WatchKind, WatchRequest, WatchResponse};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
@@ -20,7 +21,7 @@ use super::grpc::explain;
 use super::stats::{BenchOp, BenchStats};
 use super::{Bench, BenchError, BenchResult, ClientTasks, PREFIX, RETRY_DELAY, not_connected, status_text};
 use crate::cli::common::{AdminError, eprint_line};
-use crate::client::{Endpoint, GrpcChannel};
+use crate::client::{Endpoint, GrpcChannel, with_timeout};
 
 /// The end of the prefix's key range.
 const PREFIX_END: &str = "bench.";
@@ -224,7 +225,8 @@ impl KubernetesLoad {
     async fn list(self: Arc<Self>, stats: Arc<BenchStats>) {
         for node in self.nodes.iter().cycle().take_while(|_| Instant::now() < stats.end) {
             let start = Instant::now();
-            let outcome = list_at(node).await.map_err(|error| status_text(&error));
+            let listed = if self.bench.range_stream { list_as_stream(node).await } else { list_in_pages(node).await };
+            let outcome = listed.map_err(|error| status_text(&error));
             // A list may take longer than the warm-up and the run together.
             stats.add(BenchOp::List, start.elapsed(), outcome);
             let left = stats.end.saturating_duration_since(Instant::now());
@@ -245,7 +247,24 @@ impl KubernetesLoad {
     }
 }
 
-async fn list_at(node: &NodeChannels) -> Result<(), Status> {
+async fn list_as_stream(node: &NodeChannels) -> Result<(), Status> {
+    let request = RangeRequest { key: PREFIX.into(), range_end: PREFIX_END.into(), ..RangeRequest::default() };
+    let mut chunks = node.lists.start("/etcdserverpb.KV/RangeStream", node.metadata.clone(), &request)?;
+    let mut received = 0;
+    let mut count = 0;
+    while let Some(RangeStreamResponse { range_response }) = with_timeout(chunks.message()).await? {
+        let chunk = range_response.unwrap_or_default();
+        received += chunk.kvs.len() as i64;
+        // Only the last chunk has it.
+        count = chunk.count;
+    }
+    if received != count {
+        return Err(Status::data_loss(format!("a list has {received} of its {count} keys")));
+    }
+    Ok(())
+}
+
+async fn list_in_pages(node: &NodeChannels) -> Result<(), Status> {
     let mut request =
         RangeRequest { key: PREFIX.into(), range_end: PREFIX_END.into(), limit: PAGE_KEYS, ..RangeRequest::default() };
     loop {

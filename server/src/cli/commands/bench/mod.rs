@@ -66,6 +66,9 @@ pub struct Bench {
     /// With --load kubernetes: pause between lists, in seconds; 0 disables lists
     #[arg(long, value_name = "S", default_value_t = 10)]
     list_every: u16,
+    /// With --load kubernetes: list with RangeStream instead of in pages; needs Quorate or etcd 3.7
+    #[arg(long)]
+    range_stream: bool,
     /// With --load kubernetes: interval between compactions of the whole store, in seconds
     #[arg(long, value_name = "S", value_parser = value_parser!(u16).range(1..))]
     compact_every: Option<u16>,

@@ -59,8 +59,8 @@ fn check_flags(bench: &Bench) -> CmdResult<()> {
     if bench.reads > 0 {
         bail!(code::USAGE, "--reads requires --load rest; to read over gRPC, use --load range");
     }
-    if bench.rate.is_some() || bench.compact_every.is_some() {
-        bail!(code::USAGE, "--rate and --compact-every require --load kubernetes");
+    if bench.rate.is_some() || bench.compact_every.is_some() || bench.range_stream {
+        bail!(code::USAGE, "--rate, --compact-every and --range-stream require --load kubernetes");
     }
     if bench.load == WorkloadKind::Leases && bench.leases < bench.clients {
         bail!(code::USAGE, "each client needs a lease; raise --leases, or lower --clients");
