@@ -37,6 +37,7 @@ use crate::node::start::directory::{RESTORE_MARKER, fresh_identity, lock_dir, op
 use crate::node::{Node, NodeConfig, StartError, Storage, exit_code};
 use crate::platform::{AsyncRuntime, DynDisk, DynLock, Instant, Moment, OrderedWatch, Platform, Runtime, Watch};
 use crate::raft::log_store::{self, LogDir};
+use crate::raft::state_machine::{BackgroundJob, BackgroundKind};
 use crate::request::{Consistency, ReadError};
 use crate::reserve::replace_file_reserved;
 use crate::snapshot::{ChunkReader, ReceivedSnapshot, SnapshotParts, SnapshotReceiver};
@@ -69,6 +70,12 @@ impl<P: Platform> Node<P> {
     pub async fn backup(&self, consistency: Consistency) -> Result<SnapshotParts, ReadError> {
         let wanted = self.read(consistency).await?.applied();
         self.durable_state(wanted).await.map(SnapshotParts::new)
+    }
+
+    /// Paces the reading of a backup within this node's budget for background work.
+    #[doc(hidden)]
+    pub fn backup_job(&self) -> BackgroundJob {
+        self.inner.ctx.store.background_job(BackgroundKind::Backup)
     }
 
     /// Waits until the durable state includes the applied entry `wanted`.

@@ -32,13 +32,13 @@ use quorate_core::wire::{
 };
 use quorate_core::{LogId, NodeId, Vote};
 
-use super::state_machine::{Snapshot, StateMachineStore};
+use super::state_machine::{BackgroundJob, BackgroundKind, Snapshot, StateMachineStore};
 use super::streams::AppendStreams;
 use super::types::{
     SharedMember, Types, entry_from, log_id_from, log_id_to, raft, stored_membership_from, vote_from, vote_to,
 };
 use crate::platform::Runtime;
-use crate::snapshot::transfer::{SendGuard, SnapshotSends, TransferProgress};
+use crate::snapshot::transfer::{SendGuard, TransferProgress};
 use crate::snapshot::{ChunkReader, SnapshotData};
 use crate::store::ApplyState;
 use crate::transport::{
@@ -49,14 +49,14 @@ use crate::tuning::storage::REPLICATION;
 /// Creates openraft's clients for other members.
 pub(crate) struct NetworkFactory {
     peers: PeerClient,
-    sending: SnapshotSends,
+    store: StateMachineStore,
     streams: AppendStreams,
 }
 
 impl NetworkFactory {
     /// The clients share the connections of `peers` and send snapshots of `store`. `heartbeat` is the interval.
     pub(crate) fn new(peers: PeerClient, store: &StateMachineStore, heartbeat: Duration) -> Self {
-        Self { peers, sending: store.sending().clone(), streams: AppendStreams::new(heartbeat) }
+        Self { peers, store: store.clone(), streams: AppendStreams::new(heartbeat) }
     }
 
     /// The append streams of all clients.
@@ -67,7 +67,7 @@ impl NetworkFactory {
     fn client(&self, target: NodeId, node: &SharedMember, heartbeat: bool) -> RaftClient {
         RaftClient {
             peers: self.peers.clone(),
-            sending: self.sending.clone(),
+            store: self.store.clone(),
             streams: self.streams.clone(),
             id: self.peers.identity().get().node_id,
             target: PeerTarget { node: Some(target), addrs: node.peer_addrs.clone() },
@@ -93,7 +93,7 @@ impl RaftNetworkFactory<Types> for NetworkFactory {
 /// openraft's client for one member. All clients of a member share its connections.
 pub(crate) struct RaftClient {
     peers: PeerClient,
-    sending: SnapshotSends,
+    store: StateMachineStore,
     streams: AppendStreams,
     id: NodeId,
     target: PeerTarget,
@@ -291,7 +291,7 @@ impl RaftNetworkV2<Types> for RaftClient {
         let membership = Arc::new(meta.last_membership.clone());
         let position = ApplyState { applied: meta.last_log_id, membership, digest: meta.digest };
         let chunks = snapshot.snapshot.chunks().map_err(read_snapshot)?;
-        let sending = self.sending.start(self.target_id, position, chunks.base().clone());
+        let sending = self.store.sending().start(self.target_id, position, chunks.base().clone());
         let send = self.send_snapshot(SnapshotPart::Begin { vote: vote_from(&leader), meta }, chunks, &sending);
         match Runtime::select2(cancel.boxed(), send).await {
             Select2::First(closed) => Err(StreamingError::Closed(closed)),
@@ -375,7 +375,8 @@ impl RaftClient {
         sending.mark_reached();
         let progress = TransferProgress::start(format!("to node {}", self.target_id), chunks.trailer().bytes);
         let mut progress = progress.with_total(chunks.base().live_bytes());
-        let sent = Self::send_chunks(stream, chunks, sending, &mut progress).await;
+        let job = self.store.background_job(BackgroundKind::Transfer);
+        let sent = Self::send_chunks(stream, chunks, sending, &mut progress, job).await;
         let vote = sent.inspect_err(|error| progress.abort(error)).map_err(|error| match error {
             SnapshotSendError::Rejected(failure) => Unreachable::new(&failure).into(),
             SnapshotSendError::Network(error) => self.streaming_error(&error),
@@ -390,10 +391,11 @@ impl RaftClient {
         mut chunks: ChunkReader,
         sending: &SendGuard,
         progress: &mut TransferProgress,
+        mut job: BackgroundJob,
     ) -> Result<Vote, SnapshotSendError> {
         loop {
             let chunk;
-            (chunk, chunks) = chunks.read().await?;
+            (chunk, chunks) = job.run(move || chunks.next_chunk().map(|chunk| (chunk, chunks))).await??;
             sending.record_sent(chunks.trailer().bytes);
             let bytes = chunk.as_ref().map_or(0, Bytes::len);
             let part = chunk.map_or_else(|| SnapshotPart::End(chunks.trailer().encode()), SnapshotPart::Chunk);

@@ -11,7 +11,6 @@ use quorate_core::snapshot::{ChunkVerifier, ChunkWriter, Manifest, ResumePoint, 
 use quorate_core::state_keys::is_machine_key;
 use quorate_core::{Digest, Layout};
 
-use crate::platform::{AsyncRuntime, Runtime};
 use crate::store::{
     BaseScan, BaseView, BuiltGeneration, GenerationBuilder, MemoryBase, StoreDirectory, StoreError, StoreFault,
     layout_for,
@@ -112,11 +111,6 @@ impl ChunkReader {
             self.writer.push(&key, &value).map_err(StoreError::from)?;
         }
         Ok(self.writer.finish_chunk())
-    }
-
-    /// Like [`next_chunk`](Self::next_chunk), on a blocking thread: the caller's thread sends heartbeats.
-    pub(crate) async fn read(mut self) -> io::Result<(Option<Bytes>, Self)> {
-        Runtime::spawn_blocking(move || Ok((self.next_chunk()?, self))).await?
     }
 
     /// The trailer for the chunks so far: send it when [`ChunkReader::next_chunk`] has returned `None`.

@@ -114,9 +114,16 @@ quorate_core::tuning! {
         /// A rewrite remembers the copies of this many tails, at about 100 bytes each. A shorter tail is copied once
         /// for each row that shares it.
         moved_tails_max: usize = 65_536, drawn 1..=8;
-        /// The longest pause between the steps of a background rewrite. A step also catches up with the commits of the
-        /// preceding pause. Without this limit, steps and pauses would lengthen each other under load, and commits wait
-        /// for each step.
+    }
+
+    /// The budget for background work.
+    pub(crate) const BACKGROUND: BackgroundTuning = "background" {
+        /// A job pauses only after this much work, because timers are too coarse for shorter pauses.
+        slice: Duration = ms(4), drawn ms(0)..=ms(1);
+        /// For each time that writes have waited this long, work adds its own duration to the debt.
+        delay_per_factor: Duration = ms(1), drawn ms(1)..=ms(20);
+        /// The longest debt. The step of a rewrite also catches up with the commits of the preceding pause. Without
+        /// this limit, steps and pauses would lengthen each other under load, and commits wait for each step.
         pause_max: Duration = ms(500), drawn ms(5)..=ms(100);
     }
 }

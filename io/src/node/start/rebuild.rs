@@ -39,6 +39,7 @@ use crate::node::context::{NodeContext, not_ready};
 use crate::node::{StartError, StopError};
 use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::raft::log_store::{self, LogSummary};
+use crate::raft::state_machine::{BackgroundJob, BackgroundKind};
 use crate::snapshot::transfer::{SendGuard, TransferProgress};
 use crate::snapshot::{EncodedPart, ReceivedSnapshot, SnapshotParts, SnapshotReceiver};
 use crate::store::{GenerationBuilder, StoreError, directory};
@@ -323,8 +324,11 @@ impl NodeContext {
         let parts = async move {
             match node.start_pull(&from, at_least, partial).await {
                 Ok(sender) => {
-                    let next = |sender: PullSender| async { Runtime::spawn_blocking(|| sender.next()).await.ok()? };
-                    stream::unfold(sender, next).boxed()
+                    let next = |(sender, mut job): (PullSender, BackgroundJob)| async move {
+                        let (part, sender) = job.run(|| sender.next()).await.ok()??;
+                        Some((part, (sender, job)))
+                    };
+                    stream::unfold((sender, node.store.background_job(BackgroundKind::Transfer)), next).boxed()
                 }
                 Err(failure) => stream::iter([PulledPart::Failed(failure)]).boxed(),
             }

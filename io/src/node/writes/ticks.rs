@@ -1,8 +1,9 @@
 //! Ticks: commands that carry only the [time](crate::node::leadership), proposed when a state machine deadline is due.
 //!
 //! The leader checks for a due deadline at each heartbeat. While ticks leave a backlog, they follow each other without
-//! waiting for a heartbeat. Only one tick is in flight, and the next waits for as long as the last took to apply. So a
-//! write queues behind at most one tick, and ticks take at most half of the state machine's time.
+//! waiting for a heartbeat. Only one tick is in flight, and they pause as the budget for background work requires, at
+//! least for as long as they took to apply. So a write queues behind at most one tick, and ticks take at most half of
+//! the state machine's time.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,6 +13,7 @@ use quorate_core::{Command, probe};
 use super::WritePath;
 use crate::platform::{AsyncRuntime, Runtime};
 use crate::raft::consensus::AttemptResult;
+use crate::raft::state_machine::BackgroundKind;
 use crate::tuning::node::PROPOSALS;
 
 impl WritePath {
@@ -39,10 +41,11 @@ impl WritePath {
 
     /// Proposes ticks until one leaves no backlog. After a failure, the next heartbeat finds the deadline still due.
     async fn tick_through_backlog(&self, term: u64) {
+        let mut job = self.ctx.store.background_job(BackgroundKind::Ticks);
         while let AttemptResult::Done(_) = self.propose(term, Command::tick(), self.ctx.config.request_timeout).await
             && let Some(step) = self.ctx.store.backlog_step()
         {
-            Runtime::sleep(step).await;
+            job.pause_after(step).await;
             if self.life.is_stopping() || self.commits_lag() || self.leaders.advance_time() != Some(term) {
                 return;
             }

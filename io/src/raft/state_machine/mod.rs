@@ -1,9 +1,11 @@
 //! Implements openraft's state machine over `crate::store`.
 //!
 //! This file has the accessors. The state changes in three ways: `apply` adds entries in memory, `commit` makes them
-//! durable, and `install` replaces everything with a snapshot. `rewrite` changes only the files.
+//! durable, and `install` replaces everything with a snapshot. `rewrite` changes only the files, and `background`
+//! paces it together with the node's other background work.
 
 mod apply;
+mod background;
 mod commit;
 mod install;
 mod open;
@@ -36,6 +38,8 @@ use crate::store::{
 use crate::sync::lock;
 use crate::sync::timings::Histogram;
 
+use background::BackgroundDebt;
+pub use background::{BackgroundJob, BackgroundKind};
 pub use commit::SnapshotBuilder;
 pub(crate) use open::OpenedStore;
 
@@ -133,6 +137,7 @@ struct StateMachineInner {
     applying_since: Mutex<Option<Moment>>,
     /// Since when nothing is applied until a commit of the store completes.
     blocked_since: Mutex<Option<Moment>>,
+    background: Mutex<BackgroundDebt<Moment>>,
     metrics: StoreMetrics,
     fault: StoreFault,
 }

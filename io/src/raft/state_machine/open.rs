@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex};
 use quorate_core::snapshot::Manifest;
 use quorate_core::{LogId, StateMachine};
 
+use super::background::BackgroundDebt;
 use super::{DiskStore, DurableWatch, StateMachineInner, StateMachineStore, StoreLocation, StoreOwner, check_version};
 use crate::disk::jobs::Jobs;
-use crate::platform::{OrderedWatch, Runtime, Watch};
+use crate::platform::{Instant, Moment, OrderedWatch, Runtime, Watch};
 use crate::snapshot::transfer::{PartialSnapshots, SnapshotSends};
 use crate::store::{
     self, ApplyState, BaseView, Layers, MemoryBase, ReadHooks, Result, StoreError, StoreFault, StoreSetup, StoreWriter,
@@ -95,6 +96,7 @@ impl OpenedStore {
             backlog_step: Mutex::default(),
             applying_since: Mutex::default(),
             blocked_since: Mutex::default(),
+            background: Mutex::new(BackgroundDebt::new(Moment::now())),
             metrics: Default::default(),
             fault,
         }))

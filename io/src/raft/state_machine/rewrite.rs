@@ -3,15 +3,11 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::StateMachineStore;
+use super::{BackgroundKind, StateMachineStore};
 use crate::disk::jobs::Priority;
-use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
+use crate::platform::{Instant, Moment};
 use crate::store::{FORMAT_2, Result, RewriteGoal, RewriteResult, RowSizeEstimate, StoreWriter};
 use crate::sync::lock;
-use crate::tuning::storage::STORE_GC;
-
-/// A background rewrite pauses for this multiple of each step's duration.
-const PAUSE_FACTOR: u32 = 3;
 
 impl StateMachineStore {
     /// Whether [`rewrite`](Self::rewrite) has work to do. Never waits for the disk.
@@ -50,9 +46,10 @@ impl StateMachineStore {
     }
 
     async fn rewrite_until(&self, defragment: Option<u64>) -> Result<()> {
+        let mut job = self.background_job(BackgroundKind::Rewrite);
         while let Some(took) = self.rewrite_step(defragment).await? {
             if defragment.is_none() {
-                Runtime::sleep(STORE_GC.pause_max.limit(took * PAUSE_FACTOR)).await;
+                job.pause_after(took).await;
             }
         }
         Ok(())

@@ -43,23 +43,24 @@ impl Service {
 }
 
 impl BackupRecorder {
-    /// Streams `parts` up to the first error, and records the backup if all were sent. Each part is produced on a
-    /// blocking thread, because it reads the disk.
+    /// Streams `parts` up to the first error, and records the backup if all were sent. Producing a part reads the
+    /// disk, so it is a step of a background job.
     pub(crate) fn record_after<T: Send + 'static, E: Send + 'static>(
         self,
         parts: impl Iterator<Item = Result<T, E>> + Send + 'static,
     ) -> impl Stream<Item = Result<T, E>> {
-        let parts = stream::unfold(Some((self, parts)), |sending| async move {
-            let (recorder, mut parts) = sending?;
+        let job = self.store.node.backup_job();
+        let parts = stream::unfold(Some((self, parts, job)), |sending| async move {
+            let (recorder, mut parts, mut job) = sending?;
             // If this fails, the backup lacks its trailer.
-            let (part, parts) = Runtime::spawn_blocking(move || (parts.next(), parts)).await.ok()?;
+            let (part, parts) = job.run(move || (parts.next(), parts)).await.ok()?;
             let Some(part) = part else {
                 // The parts pin pages of the store.
                 drop(parts);
                 recorder.record().await;
                 return None;
             };
-            let rest = part.is_ok().then_some((recorder, parts));
+            let rest = part.is_ok().then_some((recorder, parts, job));
             Some((part, rest))
         });
         parts.fuse()
