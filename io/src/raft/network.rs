@@ -394,6 +394,7 @@ impl RaftClient {
         mut job: BackgroundJob,
     ) -> Result<Vote, SnapshotSendError> {
         loop {
+            // Reading waits for the disk, and the caller's thread also sends heartbeats.
             let chunk;
             (chunk, chunks) = job.run(move || chunks.next_chunk().map(|chunk| (chunk, chunks))).await??;
             sending.record_sent(chunks.trailer().bytes);

@@ -2,7 +2,7 @@
 //!
 //! A job works in steps. Each step adds to the node's *debt*: its duration, times a factor that grows with the time
 //! that writes currently wait on this node. The debt falls with the clock, and a job pauses until it is paid. So the
-//! jobs of a node share one budget however many overlap, and run at full speed while no write waits.
+//! jobs of a node share one budget however many overlap, and take only their shortest pauses while no write waits.
 //!
 //! A job's pause is also bounded by a multiple of its own step, so every job keeps a share of the time. No job holds
 //! anything that another one waits for, so a backup to a stalled client delays nothing.
@@ -36,16 +36,16 @@ pub enum BackgroundKind {
 }
 
 impl BackgroundKind {
-    /// The shortest and the longest pause, as multiples of the preceding work.
-    fn pause_factors(self) -> (u32, u32) {
+    /// The shortest and the longest pause after this much work.
+    fn pause_bounds(self, worked: Duration) -> (Duration, Duration) {
         match self {
             // The cluster lacks a replica meanwhile, and the transfer must be faster than the writes.
-            Self::Transfer => (0, 1),
+            Self::Transfer => (Duration::ZERO, worked),
             // Linearizable reads queue behind a tick, too. Clients wait for expiries and sweeps.
-            Self::Ticks => (1, 3),
-            // Commits share its worker, and nobody waits for it.
-            Self::Rewrite => (1, FACTOR_MAX),
-            Self::Backup => (0, FACTOR_MAX),
+            Self::Ticks => (worked, 3 * worked),
+            // Commits share its worker, and nobody waits for it. A long pause would lengthen its next step.
+            Self::Rewrite => (worked.min(BACKGROUND.pause_max.get()), FACTOR_MAX * worked),
+            Self::Backup => (Duration::ZERO, FACTOR_MAX * worked),
         }
     }
 }
@@ -69,10 +69,8 @@ impl<I: Copy + Ord + Sub<Output = Duration>> BackgroundDebt<I> {
         BACKGROUND.delay_per_factor.record(factor >= 1.0);
         self.debt = BACKGROUND.pause_max.limit(unpaid + worked.mul_f64(factor));
         self.charged_at = now;
-        let (least, most) = kind.pause_factors();
-        let pause = self.debt.clamp(worked * least, worked * most);
-        // A tick's minimum must hold for steps of any length.
-        if kind == BackgroundKind::Ticks { pause } else { pause.min(BACKGROUND.pause_max.get()) }
+        let (shortest, longest) = kind.pause_bounds(worked);
+        self.debt.clamp(shortest, longest)
     }
 }
 
