@@ -16,7 +16,7 @@ use super::initial_data::AnnouncedCopy;
 use super::pauses::PauseMeter;
 use super::{NodeConfig, StartError, StopError, Storage};
 use crate::disk::jobs::Jobs;
-use crate::platform::{AsyncRuntime, DynDisk, DynLock, DynPlatform, Runtime, Select2, WatchReceiver};
+use crate::platform::{AsyncRuntime, DynDisk, DynLock, DynPlatform, Runtime, Select2};
 use crate::raft::consensus::{Consensus, MemberConfig};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;

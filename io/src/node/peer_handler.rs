@@ -26,7 +26,7 @@ use super::context::{invalid, not_ready};
 use super::inner::NodeInner;
 use super::leadership::contact::LeaderChangeCause;
 use super::writes::backlog::UncheckedAppends;
-use crate::platform::{AsyncRuntime, Instant, Moment, Runtime, Select2, WatchReceiver};
+use crate::platform::{AsyncRuntime, Instant, Moment, Runtime, Select2};
 use crate::raft::consensus::Consensus;
 use crate::snapshot::transfer::TransferProgress;
 use crate::snapshot::{SnapshotData, SnapshotReceiver};

@@ -40,6 +40,10 @@ quorate_core::tuning! {
     pub(crate) const APPLY: ApplyTuning = "apply_loop" {
         /// How many entries are applied at most before they are published and their proposers get responses.
         publish_every: usize = 128, drawn 1..=8;
+        /// Without demand, batches begin at this interval.
+        rest_interval: Duration = ms(10), drawn ms(1)..=ms(50);
+        /// The apply loop does not rest while this many committed entries wait, so that resting limits no catch-up.
+        rest_backlog_max: usize = 128, drawn 1..=8;
         /// A digest is kept at every index that is a multiple of this.
         digest_every: u64 = 4096, drawn 1..=16;
         /// How many of those digests are kept.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::node::context::NodeContext;
-use crate::platform::{AsyncRuntime, Runtime, WatchReceiver};
+use crate::platform::{AsyncRuntime, Runtime};
 use crate::store::RowSizeEstimate;
 use crate::tuning::node::RECLAIM;
 

@@ -5,9 +5,10 @@ use std::marker::PhantomData;
 use quorate_core::LogId;
 
 use crate::node::Node;
-use crate::platform::{AsyncRuntime, Platform, Runtime, Select2, WatchReceiver};
+use crate::platform::{AsyncRuntime, Platform, Runtime, Select2};
 use crate::raft::consensus::SoftStateWatch;
 use crate::raft::state_machine::AppliedWatch;
+use crate::tuning::storage::APPLY;
 
 /// Watches the last entry that a node has applied, so that an application learns of changes without polling.
 ///
@@ -63,6 +64,18 @@ impl<P: Platform> Applied<P> {
 }
 
 impl<P: Platform> Node<P> {
+    /// Applies the entries that this node has postponed because nobody needed them, so that a stale read sees them.
+    #[doc(hidden)]
+    pub async fn apply_postponed(&self) {
+        let ctx = &self.inner.ctx;
+        if ctx.store.is_resting()
+            && let Some(committed) = ctx.log.committed()
+        {
+            // After a timeout, the state machine is slow, which a stale read must not wait for.
+            let _ = ctx.wait_applied(committed, APPLY.rest_interval.get()).await;
+        }
+    }
+
     /// Watches what this node applies. The first [`Applied::changed`] returns at once if anything was applied.
     pub fn applied(&self) -> Applied<P> {
         Applied {

@@ -131,6 +131,7 @@ impl ReadPath {
             if let Some(reason) = self.requests.unavailable_reason() {
                 return Err(ReadError(reason));
             }
+            self.ctx.store.signal_demand();
             if consistency == Consistency::Stale {
                 return Ok(View::new(self.ctx.store.view()));
             }

@@ -19,7 +19,7 @@ use crate::node::context::NodeContext;
 use crate::node::import::{ImportError, import_backup};
 use crate::node::initial_data::{BackupPieces, InitialData, RESTORED_BACKUP};
 use crate::node::{NodeConfig, StartError};
-use crate::platform::{DynDisk, WatchReceiver};
+use crate::platform::DynDisk;
 
 /// The record of the cluster whose data this node still has to install.
 pub(super) fn pending(opened: &OpenedStorage) -> Option<&BootstrapRecord> {

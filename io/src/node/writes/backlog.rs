@@ -15,7 +15,7 @@ use std::time::Duration;
 use quorate_core::wire::AppendRequest;
 
 use super::WritePath;
-use crate::platform::{AsyncRuntime, Runtime, WatchReceiver};
+use crate::platform::{AsyncRuntime, Runtime};
 use crate::raft::log_store::LogSize;
 use crate::tuning::node::FOLLOWERS;
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use crate::node::context::NodeContext;
 use crate::node::siblings::wait_for_siblings;
-use crate::platform::{AsyncRuntime, Runtime, WatchReceiver};
+use crate::platform::{AsyncRuntime, Runtime};
 use crate::raft::consensus::PreparedProposal;
 use crate::sync::lock;
 use crate::tuning::node::ROUNDS;

@@ -210,6 +210,7 @@ impl WritePath {
         // A tick is also safe to retry.
         let is_retryable = command.stamp.is_some() || command.is_tick;
         let (proposed, pending) = Consensus::prepare(term, self.leaders.with_leader_time(term, command));
+        self.ctx.store.signal_demand();
         self.batcher.add(proposed);
         let proposal = pin!(self.ctx.consensus.outcome(pending));
         let response = self.requests.await_response(self.ctx.node_id(), is_retryable, timeout, proposal).await;

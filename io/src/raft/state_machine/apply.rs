@@ -30,9 +30,12 @@ impl StateMachineStore {
         entries: impl Stream<Item = io::Result<EntryResponder<Types>>> + Unpin,
     ) -> io::Result<()> {
         self.check()?;
+        let started = Moment::now();
+        let mut has_proposers = false;
         let mut ready = entries.ready_chunks(APPLY.publish_every.get());
         while let Some(entries) = ready.next().await {
             APPLY.publish_every.record(entries.len() == APPLY.publish_every.get());
+            has_proposers |= entries.iter().flatten().any(|(_, responder)| responder.is_some());
             let mut entries = entries.into_iter();
             while entries.len() > 0 {
                 let applier = self.clone();
@@ -52,6 +55,10 @@ impl StateMachineStore {
                 entries = rest;
                 self.apply_backpressure().await?;
             }
+        }
+        // On a leader, the proposers of the next entries may have signalled their demand before this batch.
+        if !has_proposers {
+            self.rest(started).await;
         }
         Ok(())
     }

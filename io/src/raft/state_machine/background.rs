@@ -132,7 +132,8 @@ impl StateMachineStore {
         let for_sync = log.syncs().map_or(Duration::ZERO, |syncs| syncs.waiting(now));
         let next = self.applied().map_or(0, |last| last.index + 1);
         let committed_at = log.timeline().committed_at(next);
-        let for_apply = committed_at.map_or(Duration::ZERO, |at| now.saturating_duration_since(at));
+        let needed_at = committed_at.and_then(|at| Some(at).max(self.inner.demand.rest_end()));
+        let for_apply = needed_at.map_or(Duration::ZERO, |at| now.saturating_duration_since(at));
         for_sync + for_apply
     }
 }

@@ -2,11 +2,12 @@
 //!
 //! This file has the accessors. The state changes in three ways: `apply` adds entries in memory, `commit` makes them
 //! durable, and `install` replaces everything with a snapshot. `rewrite` changes only the files, and `background`
-//! paces it together with the node's other background work.
+//! paces it together with the node's other background work. `demand` decides how soon entries are applied.
 
 mod apply;
 mod background;
 mod commit;
+mod demand;
 mod install;
 mod open;
 mod rewrite;
@@ -41,6 +42,8 @@ use crate::sync::timings::Histogram;
 use background::BackgroundDebt;
 pub use background::{BackgroundJob, BackgroundKind};
 pub use commit::SnapshotBuilder;
+pub(crate) use demand::AppliedWatch;
+use demand::ApplyDemand;
 pub(crate) use open::OpenedStore;
 
 /// Nearly all reads hold their view for less time.
@@ -51,9 +54,6 @@ pub type DurableWatch = <OrderedWatch as Watch>::Receiver<Option<LogId>>;
 
 /// `true` while a commit is due: at the latest with more dirty bytes than [`StoreConfig::dirty_bytes_max`].
 pub type PressureWatch = <OrderedWatch as Watch>::Receiver<bool>;
-
-/// Watches the last entry that is applied and visible.
-pub(crate) type AppliedWatch = <OrderedWatch as Watch>::Receiver<Option<LogId>>;
 
 /// openraft's snapshot type.
 pub type Snapshot = openraft::storage::Snapshot<CommittedLeaderId<u64>, raft::Membership, SnapshotData>;
@@ -115,6 +115,7 @@ struct StateMachineInner {
     // In a mutex because a sender need not be `Sync`.
     pressure: Mutex<SenderOf<bool>>,
     applied: Mutex<SenderOf<Option<LogId>>>,
+    demand: Arc<ApplyDemand>,
     /// The next generation number. Numbers are never reused.
     next_generation: Arc<AtomicU64>,
     /// Whether a rewrite may be in progress.
@@ -236,11 +237,6 @@ impl StateMachineStore {
         }
         let digests = lock(&self.inner.digests);
         digests.iter().find(|(at, _)| *at == index).map_or(Digest::UNKNOWN, |(_, digest)| *digest)
-    }
-
-    /// Watches the last applied entry.
-    pub(crate) fn applied_watch(&self) -> AppliedWatch {
-        lock(&self.inner.applied).subscribe()
     }
 
     /// The last entry in the durable state, D, which is also that of the newest snapshot.

@@ -76,6 +76,7 @@ impl OpenedStore {
         let setup = Arc::new(StoreSetup { hooks, layout, thresholds });
         Ok(Self(StateMachineInner {
             applied: Mutex::new(OrderedWatch::channel(position.applied).0),
+            demand: Arc::default(),
             pressure: Mutex::new(OrderedWatch::channel(false).0),
             feature_level: position.membership.membership.feature_level().into(),
             layers: Mutex::new(Layers::new(epoch, base, position, setup.clone())),

@@ -39,6 +39,9 @@ impl Node {
         Self { view: Mutex::new(Some(view)), applied: OrderedWatch::channel(Some(0)).0 }
     }
 
+    /// This node postpones nothing.
+    pub(crate) async fn apply_postponed(&self) {}
+
     /// `None` stops the node. Readers can see the change before they are notified of it.
     pub(crate) fn publish(&self, view: Option<View>) {
         let is_running = view.is_some();

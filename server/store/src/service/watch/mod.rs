@@ -169,6 +169,8 @@ impl WatchStream {
     pub(crate) async fn add(&mut self, id: Option<i64>, mut spec: WatchSpec) -> Result<(i64, ResponseHeader)> {
         let bytes = spec.detach()?;
         self.store.hub.wait_for_capacity(self.store.options().budgets.step).await;
+        // Otherwise a watch that starts now would often report a write that another node has acknowledged.
+        self.store.node().apply_postponed().await;
         let view = self.store.view(Consistency::Stale).await?;
         self.store.check_permission(&view, |permissions| permissions.read(&spec.range)).await?;
         let memory = self.reserve(bytes)?;
