@@ -1,14 +1,15 @@
-//! An interval tree that finds the watchers of a key. Insertion, removal and lookup take logarithmic time.
+//! The index that finds the watchers of a key. Insertion, removal and lookup take logarithmic time.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use interavl::IntervalTree;
 use quorate::Bytes;
 use quorate_kv::KeyRange;
 
+use super::interval_map::IntervalMap;
+
 /// An interval is in the tree only while it has a watcher.
-pub(super) struct WatcherIndex<W>(IntervalTree<KeyBound, BTreeSet<W>>);
+pub(super) struct WatcherIndex<W>(IntervalMap<KeyBound, BTreeSet<W>>);
 
 /// A bound of a key range.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,7 +26,7 @@ enum BoundSide {
 
 impl<W> Default for WatcherIndex<W> {
     fn default() -> Self {
-        Self(IntervalTree::default())
+        Self(IntervalMap::default())
     }
 }
 
@@ -34,7 +35,7 @@ impl<W: Ord> WatcherIndex<W> {
         let range = interval_of(key_range);
         match self.0.get_mut(&range) {
             Some(all) => drop(all.insert(watcher)),
-            None => drop(self.0.insert(range, BTreeSet::from([watcher]))),
+            None => self.0.insert(range, BTreeSet::from([watcher])),
         }
     }
 
@@ -52,9 +53,11 @@ impl<W: Ord> WatcherIndex<W> {
 
     /// Calls `each` for the watchers of any of these keys.
     pub(super) fn each(&self, keys: &KeyRange, mut each: impl FnMut(&W)) {
-        for watcher in self.0.iter_overlaps(&interval_of(keys)).flat_map(|(_, all)| all) {
-            each(watcher);
-        }
+        self.0.each_overlapping(&interval_of(keys), &mut |watchers| {
+            for watcher in watchers {
+                each(watcher);
+            }
+        });
     }
 }
 
@@ -95,6 +98,6 @@ mod tests {
             }
             index.remove(&ranges[removed], &removed);
         }
-        assert_eq!(index.0.iter().count(), 0);
+        assert!(index.0.is_empty());
     }
 }

@@ -20,6 +20,7 @@ mod catch_up;
 mod feed;
 mod hub;
 mod index;
+mod interval_map;
 mod mailbox;
 mod matcher;
 mod subscription;
