@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 
 use crate::crc;
+use crate::store_index::Extent;
 
 /// A byte string of the state that may still be on the disk. Cheap to clone.
 ///
@@ -48,6 +49,14 @@ pub trait ValueTail: Any + Send + Sync {
     /// See [`File::prefetch`](crate::disk::File::prefetch).
     fn prefetch(&self) -> bool {
         false
+    }
+    /// Where a value file holds the bytes; `None` if they are in memory.
+    fn extent(&self) -> Option<Extent> {
+        None
+    }
+    /// The tail at another [extent](Self::extent); `None` if that is in another file.
+    fn in_same_file(&self, _: Extent) -> Option<Arc<dyn ValueTail>> {
+        None
     }
 }
 

@@ -91,6 +91,8 @@ quorate_core::tuning! {
         wal_read_bytes: u64 = 1 << 20, drawn 8..=512;
         /// The approximate size of a part of an exported snapshot, and of the values that are prefetched together.
         export_part_bytes: usize = 256 << 10, drawn 1 << 10..=64 << 10;
+        /// An export sorts the bytes of a value that the index holds, up to this many. It looks up a longer one again.
+        described_bytes_max: usize = 256, drawn 0..=64;
         /// A leaf grows beyond one page until its padding is at most its size divided by this.
         leaf_padding_divisor: usize = 8, drawn 2..=4;
         /// A leaf of this size is closed whatever its padding.

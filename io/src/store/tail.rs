@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use quorate_core::probe;
+use quorate_core::store_index::Extent;
 use quorate_core::{Layout, Value, ValueTail};
 
 use super::Result;
@@ -95,6 +96,15 @@ impl ValueTail for StoreTail {
 
     fn prefetch(&self) -> bool {
         self.memory.is_none() && self.stored.get().is_some_and(ValuePointer::prefetch)
+    }
+
+    fn extent(&self) -> Option<Extent> {
+        self.stored.get().filter(|_| self.memory.is_none()).map(|stored| stored.extent)
+    }
+
+    fn in_same_file(&self, extent: Extent) -> Option<Arc<dyn ValueTail>> {
+        let stored = self.stored.get().filter(|stored| stored.extent.file == extent.file)?;
+        Some(Self::in_file(ValuePointer { file: stored.file.clone(), extent }, &self.hooks))
     }
 
     fn read(&self) -> Option<Bytes> {

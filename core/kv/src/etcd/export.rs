@@ -5,7 +5,11 @@
 //!
 //! ```text
 //! key     bucket u8 | its key; in the bucket `key`: main u64 | sub u32 | the client's key. Both are big-endian
-//! value   INLINE | the value       DELETE       CURRENT | length u32       REPLACED | length u32 | a history row's key
+//! value   INLINE | the value
+//!         DELETE
+//!         DESCRIBED | length u32 | the record, as `value_files.rs` describes it
+//!         CURRENT   | length u32
+//!         REPLACED  | length u32 | a history row's key
 //! ```
 
 use std::ops::Bound::{Included, Unbounded};
@@ -14,13 +18,14 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use prost::Message as _;
 use quorate_core::{LogId, StateRef, Value, probe};
-use sha2::{Digest, Sha256};
 
 use super::bolt::{BoltLayout, BoltWriter};
 use super::error::{EtcdResult, corrupt};
 use super::extras;
 use super::schema::{self, BUCKETS, LeaseProto, RevisionKey, RoleProto, UserProto};
+use super::sha256::Sha256;
 use super::staging::{ExternalSorter, MergedRuns, Scratch};
+use super::value_files::ValueFiles;
 use crate::api::KeyValue;
 use crate::auth::{AuthStatus, Role, User};
 use crate::mvcc::history::{self, HistoryEntry, Previous, change_row, revision_of};
@@ -35,6 +40,7 @@ const INLINE: u8 = 0;
 const DELETE: u8 = 1;
 const CURRENT: u8 = 2;
 const REPLACED: u8 = 3;
+const DESCRIBED: u8 = 4;
 
 const HASH_BYTES: u64 = 32;
 
@@ -44,6 +50,7 @@ pub struct SnapshotWriter {
     pass: Option<Pass>,
     /// `None` once it was written.
     hash: Option<Sha256>,
+    files: ValueFiles,
     layout: BoltLayout,
     written_bytes: u64,
 }
@@ -67,17 +74,27 @@ struct Entry {
 
 enum EntryValue {
     Inline(Bytes),
-    /// The encoded length, and where the record is: in this history row, or else in the key's own row.
+    /// With its encoded length.
     Record {
         key: Bytes,
         len: usize,
-        replaced_at: Option<Revision>,
+        source: RecordSource,
     },
+}
+
+/// Where a record is found.
+enum RecordSource {
+    Described(Bytes),
+    /// In its key's own row.
+    Current,
+    /// In the history row of this change.
+    ReplacedAt(Revision),
 }
 
 /// Lists the entries of a snapshot.
 struct EntryList {
     sorter: ExternalSorter,
+    files: ValueFiles,
     /// The greatest revision in the bucket `key`.
     last_revision: u64,
     /// The first error. A scan cannot return it.
@@ -96,7 +113,8 @@ impl SnapshotWriter {
         members: Vec<String>,
         scratch: &Scratch,
     ) -> EtcdResult<Self> {
-        let mut list = EntryList { sorter: ExternalSorter::new(scratch), last_revision: 0, result: Ok(()) };
+        let sorter = ExternalSorter::new(scratch);
+        let mut list = EntryList { sorter, files: ValueFiles::default(), last_revision: 0, result: Ok(()) };
         list.add_keys(state);
         list.add_meta(state, applied);
         list.add_leases(state);
@@ -113,7 +131,7 @@ impl SnapshotWriter {
         }
         let layout = measuring.finish();
         let pass = Some(Pass::new(sorted.merge()?, BoltWriter::new(layout)));
-        Ok(Self { pass, hash: Some(Sha256::new()), layout, written_bytes: 0 })
+        Ok(Self { pass, hash: Some(Sha256::default()), files: list.files, layout, written_bytes: 0 })
     }
 
     /// The length of the whole snapshot.
@@ -128,11 +146,11 @@ impl SnapshotWriter {
     pub fn next_part(&mut self, state: &dyn StateRef) -> EtcdResult<Option<Bytes>> {
         let Some(mut pass) = self.pass.take() else {
             let hash = self.hash.take().filter(|_| self.written_bytes == self.layout.bytes());
-            return Ok(hash.map(|hash| hash.finalize().to_vec().into()));
+            return Ok(hash.map(|hash| hash.finish().into()));
         };
         let mut has_more = true;
         while has_more && pass.bolt.ready_bytes() < ETCD_FILES.export_part_bytes.get() {
-            has_more = pass.write_batch(state)?;
+            has_more = pass.write_batch(state, &self.files)?;
         }
         if !has_more {
             assert_eq!(pass.finish(), self.layout, "both passes have the same entries and lengths");
@@ -163,8 +181,13 @@ impl Pass {
         key.advance(size_of::<u32>());
         self.next = at.next();
         let value = match kind {
-            CURRENT | REPLACED => {
-                EntryValue::Record { key, len: value.get_u32() as usize, replaced_at: revision_of(&value) }
+            DESCRIBED | CURRENT | REPLACED => {
+                let len = value.get_u32() as usize;
+                let source = match kind {
+                    DESCRIBED => RecordSource::Described(value),
+                    _ => revision_of(&value).map_or(RecordSource::Current, RecordSource::ReplacedAt),
+                };
+                EntryValue::Record { key, len, source }
             }
             _ => EntryValue::Inline(KeyValue { key, ..KeyValue::default() }.encode_to_vec().into()),
         };
@@ -172,14 +195,14 @@ impl Pass {
     }
 
     /// Returns whether entries remain.
-    fn write_batch(&mut self, state: &dyn StateRef) -> EtcdResult<bool> {
+    fn write_batch(&mut self, state: &dyn StateRef, files: &ValueFiles) -> EtcdResult<bool> {
         let mut batch = Vec::new();
         let mut bytes = 0;
         while bytes < ETCD_FILES.export_part_bytes.get()
             && let Some(entry) = self.next_entry()?
         {
             bytes += entry.key.len() + entry.value.len();
-            batch.push((entry.value.find(state), entry));
+            batch.push((entry.value.find(state, files), entry));
         }
         Value::prefetch(batch.iter().filter_map(|(record, _)| Some(&record.as_ref()?.value)));
         for (record, entry) in batch {
@@ -224,10 +247,16 @@ impl EntryValue {
         }
     }
 
-    fn find(&self, state: &dyn StateRef) -> Option<Record> {
-        let Self::Record { key, replaced_at, .. } = self else { return None };
-        let Some(at) = replaced_at else { return history::stored_record(state, key) };
-        if let Previous::Record(record) = history::replaced_at(state, *at) { Some(record) } else { None }
+    fn find(&self, state: &dyn StateRef, files: &ValueFiles) -> Option<Record> {
+        let Self::Record { key, source, .. } = self else { return None };
+        match source {
+            RecordSource::Described(described) => files.record(described),
+            RecordSource::Current => history::stored_record(state, key),
+            RecordSource::ReplacedAt(at) => match history::replaced_at(state, *at) {
+                Previous::Record(record) => Some(record),
+                _ => None,
+            },
+        }
     }
 }
 
@@ -254,9 +283,14 @@ impl EntryList {
         let at = record.at;
         let value_len = record.value.len();
         let value_bytes = if value_len == 0 { 0 } else { 1 + prost::length_delimiter_len(value_len) + value_len };
+        let described = self.files.describe(&record);
         let len = record.without_value().into_kv(key.clone()).encoded_len() + value_bytes;
-        let kind = if history_row.is_empty() { CURRENT } else { REPLACED };
-        self.add_change(at, key, &[&[kind], &(len as u32).to_be_bytes(), history_row])
+        let (kind, source) = match &described {
+            Some(described) => (DESCRIBED, &described[..]),
+            None if history_row.is_empty() => (CURRENT, history_row),
+            None => (REPLACED, history_row),
+        };
+        self.add_change(at, key, &[&[kind], &(len as u32).to_be_bytes(), source])
     }
 
     /// Adds what etcd would keep after the same compaction.

@@ -8,7 +8,8 @@
 //! ```
 //!
 //! etcd orders its records by revision, and this store orders them by key. So each direction sorts, on disk if
-//! necessary. Only keys and positions are sorted; a value is read once, when it is written out.
+//! necessary. Only keys, positions and short values are sorted; a long value is read once, when it is written
+//! out.
 
 mod bolt;
 mod convert;
@@ -18,8 +19,11 @@ mod extras;
 mod member;
 mod member_record;
 mod schema;
+#[cfg_attr(not(feature = "ring"), path = "without_ring.rs")]
+mod sha256;
 mod snapshot;
 mod staging;
+mod value_files;
 
 pub use self::convert::{Revisions, Summary};
 pub use self::error::{EtcdError, EtcdResult};

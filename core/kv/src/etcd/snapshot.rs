@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use quorate_core::disk::File;
-use sha2::{Digest, Sha256};
 
 use super::bolt::{self, BoltReader};
 use super::convert::{Conversion, Revisions, Summary};
 use super::error::{EtcdResult, corrupt};
+use super::sha256::Sha256;
 use super::staging::{Scratch, StagedState};
 use crate::tuning::ETCD_FILES;
 
@@ -30,12 +30,26 @@ pub struct SnapshotHash {
 }
 
 impl SnapshotHash {
+    /// Reads a whole file, and returns whether it has a hash.
+    ///
+    /// # Errors
+    /// The file cannot be read, is incomplete, or does not match its hash.
+    pub fn check(file: &dyn File) -> EtcdResult<bool> {
+        let mut hash = Self::default();
+        let mut buffer = vec![0; ETCD_FILES.snapshot_read_bytes.get()];
+        while let read @ 1.. = file.read_at(hash.len, &mut buffer)? {
+            ETCD_FILES.snapshot_read_bytes.record(read == buffer.len());
+            hash.push(&buffer[..read]);
+        }
+        hash.finish()
+    }
+
     /// Adds the next bytes.
     pub fn push(&mut self, bytes: &[u8]) {
         self.len += bytes.len() as u64;
         let (passed, last) = bytes.split_at(bytes.len().saturating_sub(HASH_BYTES));
         let leaving = (self.tail.len() + last.len()).saturating_sub(HASH_BYTES);
-        self.hash.update(self.tail.drain(..leaving));
+        self.hash.update(self.tail.drain(..leaving).as_slice());
         self.hash.update(passed);
         self.tail.extend_from_slice(last);
     }
@@ -47,14 +61,14 @@ impl SnapshotHash {
     pub fn finish(&self) -> EtcdResult<bool> {
         match (self.len % BLOCK_BYTES) as usize {
             0 => Ok(false),
-            HASH_BYTES if *self.hash.clone().finalize() == *self.tail => Ok(true),
+            HASH_BYTES if self.hash.clone().finish() == self.tail => Ok(true),
             HASH_BYTES => Err(corrupt("the file is corrupt or incomplete: it does not match the SHA-256 at its end")),
             _ => Err(corrupt(format_args!("the file is incomplete: no etcd snapshot has {} bytes", self.len))),
         }
     }
 }
 
-/// A snapshot whose hash was checked.
+/// An open snapshot.
 #[derive(Debug)]
 pub struct EtcdSnapshot {
     db: BoltReader,
@@ -67,14 +81,17 @@ impl EtcdSnapshot {
     /// # Errors
     /// The file cannot be read, or is not a complete snapshot.
     pub fn open(file: Arc<dyn File>) -> EtcdResult<Self> {
+        SnapshotHash::check(&*file)?;
+        Self::open_unchecked(file)
+    }
+
+    /// For a caller that [checks the hash](SnapshotHash::check) meanwhile, and discards all results if that fails.
+    ///
+    /// # Errors
+    /// The file cannot be read, or is not a database.
+    pub fn open_unchecked(file: Arc<dyn File>) -> EtcdResult<Self> {
         let len = file.len()?;
-        let mut hash = SnapshotHash::default();
-        let mut buffer = vec![0; ETCD_FILES.snapshot_read_bytes.get()];
-        while let read @ 1.. = file.read_at(hash.len, &mut buffer)? {
-            ETCD_FILES.snapshot_read_bytes.record(read == buffer.len());
-            hash.push(&buffer[..read]);
-        }
-        let has_hash = hash.finish()?;
+        let has_hash = len % BLOCK_BYTES == HASH_BYTES as u64;
         Ok(Self { db: BoltReader::open(file, len)?, has_hash })
     }
 

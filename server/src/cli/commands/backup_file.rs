@@ -10,7 +10,7 @@ use quorate::inside::tokio::RealDisk;
 use quorate::inside::{BackupPieces, read_pieces};
 use quorate_core::disk::{self, Disk, OpenMode};
 use quorate_kv::etcd::{
-    EtcdResult, EtcdSnapshot, Revisions, Scratch, StagedState, Summary, is_etcd_snapshot, is_marker,
+    EtcdResult, EtcdSnapshot, Revisions, Scratch, SnapshotHash, StagedState, Summary, is_etcd_snapshot, is_marker,
 };
 use sha2::{Digest, Sha256};
 
@@ -114,9 +114,17 @@ impl BackupFile {
 impl Converted {
     pub(super) fn new(file: Arc<dyn disk::File>, revisions: Revisions, scratch: &Scratch) -> EtcdResult<Self> {
         let bytes = file.len()?;
-        let snapshot = EtcdSnapshot::open(file)?;
-        let (state, summary) = snapshot.convert(revisions, rand::random(), scratch)?;
-        Ok(Self { state, summary, has_hash: snapshot.has_hash(), bytes })
+        // Hashing takes half as long as converting, so they run side by side.
+        let (hashed, converted) = std::thread::scope(|threads| {
+            let hashing = threads.spawn(|| SnapshotHash::check(&*file));
+            let snapshot = EtcdSnapshot::open_unchecked(file.clone());
+            let converted = snapshot.and_then(|snapshot| snapshot.convert(revisions, rand::random(), scratch));
+            (hashing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), converted)
+        });
+        // A wrong hash is the cause of any other error.
+        let has_hash = hashed?;
+        let (state, summary) = converted?;
+        Ok(Self { state, summary, has_hash, bytes })
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {

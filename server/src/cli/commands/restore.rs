@@ -5,7 +5,8 @@ use std::path::Path;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use futures_util::{TryStreamExt, stream};
+use bytes::Bytes;
+use futures_util::{Stream, TryStreamExt, stream};
 use quorate::inside::tokio::RealDisk;
 use quorate::inside::{BackupPieces, DynDisk, restore_copy_on};
 use quorate::{RestoreError, StartError, StateMachine, Storage};
@@ -58,8 +59,7 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
 
     let mut count = BackupKeyCounter::default();
     let read = AtomicU64::new(0);
-    let next = |mut pieces: BackupPieces| blocking(move || Ok(pieces.next().transpose()?.map(|it| (it, pieces))));
-    let pieces = stream::try_unfold(pieces, next).inspect_ok(|piece| {
+    let pieces = read_ahead(pieces).inspect_ok(|piece| {
         read.fetch_add(piece.len() as u64, Relaxed);
         // The restore detects and reports the same corruption.
         let _ = summary.is_none().then(|| count.push(piece));
@@ -97,6 +97,20 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
     json["users"] = users.into();
     let text = format!("restored {} {outcome}", summary.as_ref().map_or_else(|| count.describe(), describe));
     Ok(Report { text, json, raw: dir.display().to_string() }.render(options.output.format))
+}
+
+/// Reads the next pieces while the previous one is restored. The thread is not the runtime's, whose end would wait for
+/// a read of a pipe.
+fn read_ahead(pieces: BackupPieces) -> impl Stream<Item = io::Result<Bytes>> {
+    let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
+    std::thread::spawn(move || {
+        for piece in pieces {
+            if sender.blocking_send(piece).is_err() {
+                return;
+            }
+        }
+    });
+    stream::poll_fn(move |cx| receiver.poll_recv(cx))
 }
 
 fn open(path: &Path, options: RestoreOptions, scratch: &Scratch) -> Result<RestoreInput, EtcdError> {

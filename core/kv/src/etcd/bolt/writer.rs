@@ -123,7 +123,10 @@ impl BoltWriter {
     }
 
     pub(crate) fn take_output(&mut self) -> Bytes {
-        self.output.as_mut().map(std::mem::take).unwrap_or_default().into()
+        let Some(output) = &mut self.output else { return Bytes::new() };
+        // Enough for the next part unless it has a large value. Growing a buffer would copy it several times.
+        let next = Vec::with_capacity(2 * ETCD_FILES.export_part_bytes.get());
+        std::mem::replace(output, next).into()
     }
 
     fn close_leaf(&mut self) {

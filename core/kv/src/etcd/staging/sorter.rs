@@ -23,8 +23,21 @@ pub(crate) struct ExternalSorter {
 
 /// The position of a pair in the open run.
 struct PairAt {
+    /// Decides most comparisons, which would otherwise miss the CPU's cache.
+    key_start: KeyStart,
     key: Range<usize>,
     end: usize,
+}
+
+/// The first 16 bytes of a key, big-endian and padded with zeros. A greater key never has a smaller start.
+type KeyStart = [u64; 2];
+
+fn key_start(key: &[u8]) -> KeyStart {
+    let mut words = [[0; 8]; 2];
+    let start = words.as_flattened_mut();
+    let len = key.len().min(start.len());
+    start[..len].copy_from_slice(&key[..len]);
+    words.map(u64::from_be_bytes)
 }
 
 impl ExternalSorter {
@@ -48,7 +61,7 @@ impl ExternalSorter {
         for part in value {
             self.data.extend_from_slice(part);
         }
-        self.pairs.push(PairAt { key, end: self.data.len() });
+        self.pairs.push(PairAt { key_start: key_start(&self.data[key.clone()]), key, end: self.data.len() });
         let run_bytes = self.data.len() + size_of_val(&self.pairs[..]);
         if STAGING.memory_bytes.record(run_bytes >= self.run_bytes) { self.write_run() } else { Ok(()) }
     }
@@ -61,8 +74,10 @@ impl ExternalSorter {
     fn write_run(&mut self) -> EtcdResult<()> {
         let data = &self.data;
         let start = self.spool.len();
-        self.pairs.sort_by(|one, other| data[one.key.clone()].cmp(&data[other.key.clone()]));
-        for PairAt { key, end } in self.pairs.drain(..) {
+        let key_of = |pair: &PairAt| &data[pair.key.clone()];
+        self.pairs
+            .sort_by(|one, other| one.key_start.cmp(&other.key_start).then_with(|| key_of(one).cmp(key_of(other))));
+        for PairAt { key, end, .. } in self.pairs.drain(..) {
             self.spool.push(&data[key.clone()], &data[key.end..end])?;
         }
         self.runs.push(SpoolReader::new(start, self.spool.len()));

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt, stream};
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
+use quorate::inside::raft::state_machine::BackgroundJob;
 use quorate::{Consistency, SnapshotParts, View};
 use quorate_kv::{KvCommand, LastBackup};
 
@@ -44,23 +45,23 @@ impl Service {
 
 impl BackupRecorder {
     /// Streams `parts` up to the first error, and records the backup if all were sent. Producing a part reads the
-    /// disk, so it is a step of a background job.
+    /// disk, so it is a step of a background job. It runs while the previous part is sent.
     pub(crate) fn record_after<T: Send + 'static, E: Send + 'static>(
         self,
         parts: impl Iterator<Item = Result<T, E>> + Send + 'static,
     ) -> impl Stream<Item = Result<T, E>> {
-        let job = self.store.node.backup_job();
-        let parts = stream::unfold(Some((self, parts, job)), |sending| async move {
-            let (recorder, mut parts, mut job) = sending?;
+        let reader = PartReader { parts, job: self.store.node.backup_job() };
+        let parts = stream::unfold(Some((self, Runtime::spawn(reader.next()))), |sending| async move {
+            let (recorder, reading) = sending?;
             // If this fails, the backup lacks its trailer.
-            let (part, parts) = job.run(move || (parts.next(), parts)).await.ok()?;
+            let (part, reader) = reading.await.ok()??;
             let Some(part) = part else {
                 // The parts pin pages of the store.
-                drop(parts);
+                drop(reader);
                 recorder.record().await;
                 return None;
             };
-            let rest = part.is_ok().then_some((recorder, parts, job));
+            let rest = part.is_ok().then(|| (recorder, Runtime::spawn(reader.next())));
             Some((part, rest))
         });
         parts.fuse()
@@ -76,5 +77,20 @@ impl BackupRecorder {
             }
         });
         let _ = Runtime::timeout(RECORD_TIMEOUT, recording).await;
+    }
+}
+
+/// Reads the parts of a backup.
+struct PartReader<I> {
+    parts: I,
+    job: BackgroundJob,
+}
+
+impl<I: Iterator<Item: Send> + Send + 'static> PartReader<I> {
+    /// `None` if reading has panicked.
+    async fn next(self) -> Option<(Option<I::Item>, Self)> {
+        let Self { mut parts, mut job } = self;
+        let (part, parts) = job.run(move || (parts.next(), parts)).await.ok()?;
+        Some((part, Self { parts, job }))
     }
 }
