@@ -22,6 +22,8 @@ const STORE_BYTES: usize = 64 << 20;
 /// page that it touches, so in a large store fewer, larger commits write much less.
 const STORE_GROWS_FROM_BYTES: u64 = 4 << 30;
 const STORE_SCALE_MAX: usize = 8;
+/// The number of entries between commits grows less, because a restart applies them again.
+const COMMIT_ENTRIES_SCALE_MAX: usize = 3;
 
 /// Fits a node's caches and its writes in flight to a memory limit.
 pub fn scale_to_memory(config: &mut NodeConfig, limit_bytes: u64) {
@@ -60,6 +62,9 @@ impl MemoryShares {
         let grown = |bytes: u64| scaled(bytes) + bytes * (self.store >> 20) as u64 / (STORE_BYTES >> 20) as u64;
         config.store.cache_bytes = scaled(config.store.cache_bytes as u64) as usize;
         config.store.dirty_bytes_max = grown(config.store.dirty_bytes_max);
+        let commit_scale = (1 + self.store / STORE_BYTES).min(COMMIT_ENTRIES_SCALE_MAX);
+        let entries = &mut config.compaction.snapshot_every_entries;
+        *entries = entries.saturating_mul(commit_scale as u64);
         config.log.cache_bytes = scaled(config.log.cache_bytes as u64) as usize;
         // A follower's window of appends must still fit.
         let window =
@@ -86,5 +91,15 @@ mod tests {
             (config.store.cache_bytes >> 20, config.store.dirty_bytes_max >> 20)
         };
         assert_eq!([256, 1024, 4096, 4352, 65_536].map(sizes), [(4, 4), (16, 16), (16, 16), (16, 32), (16, 128)]);
+    }
+
+    #[test]
+    fn entries_between_commits_grow_up_to_three_times() {
+        let entries = |mib: u64| {
+            let mut config = NodeConfig::in_memory("n1");
+            MemoryShares::of(mib << 20).apply_to(&mut config);
+            config.compaction.snapshot_every_entries
+        };
+        assert_eq!([256, 4096, 4352, 65_536].map(entries), [50_000, 50_000, 100_000, 150_000]);
     }
 }
