@@ -188,12 +188,14 @@ fn bench_runs_each_grpc_load_within_its_prefix() {
         output(command)
     };
     assert!(run("put bench 1").status.success());
-    for load in ["put", "range", "txn", "watch", "keepalive", "leases"] {
+    let renamed = [("watchers", "watch"), ("leases", "keepalive")];
+    for (load, operation) in ["put", "range", "txn", "watch", "keepalive"].map(|it| (it, it)).into_iter().chain(renamed)
+    {
         let done = run(&format!("bench --load {load} --clients 2 --keys 2 --leases 99 --seconds 1 --warm-up 0 --json"));
         let stderr = String::from_utf8_lossy(&done.stderr);
         assert_eq!(done.status.code(), Some(0), "{load}: {stderr}");
         let [row]: [Value; 1] = serde_json::from_slice(&done.stdout).expect("one row");
-        assert_eq!(row["operation"], if load == "leases" { "keepalive" } else { load });
+        assert_eq!(row["operation"], operation);
         assert!(row["succeeded"].as_u64() > Some(0) && row["errors"] == 0, "{row} {stderr}");
     }
     let values = String::from_utf8(run("list -o raw").stdout).expect("text");
@@ -204,5 +206,6 @@ fn bench_runs_each_grpc_load_within_its_prefix() {
     {
         assert_eq!(run(&format!("bench --load {flags}")).status.code(), Some(2), "{flags}");
     }
+    assert_eq!(run("bench --load watchers --keys 1").status.code(), Some(2), "a client would have no key");
     assert_eq!(run("bench --leases 5").status.code(), Some(2), "the default workload would write keys");
 }

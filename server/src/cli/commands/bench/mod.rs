@@ -99,6 +99,8 @@ enum WorkloadKind {
     Txn,
     /// etcd's API: all clients watch one key, which is put again when all have the event
     Watch,
+    /// etcd's API: each key has a watcher; a client puts one of its keys, and waits for the event
+    Watchers,
     /// etcd's API: each client renews its own lease back to back
     Keepalive,
     /// etcd's API: many leases with a TTL of 9 s, each renewed every 3 s

@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 use self::connection::BenchConnection;
 use self::kv::{PutClient, RangeClient, TxnClient};
 use self::lease::{KeepAliveClient, Renewer};
-use self::watch::FanOut;
+use self::watch::{FanOut, WatchingClient};
 use super::stats::{BenchOp, BenchStats};
 use super::{Bench, BenchError, BenchResult, ClientTasks, RETRY_DELAY, WorkloadKind, not_connected, status_text};
 use crate::cli::common::{AdminError, CmdResult, WithExitCode, bail, code};
@@ -27,6 +27,7 @@ enum LoadClient {
     Range(RangeClient),
     Txn(TxnClient),
     Watch(FanOut),
+    Watchers(WatchingClient),
     KeepAlive(KeepAliveClient),
     Leases(Renewer),
 }
@@ -65,6 +66,9 @@ fn check_flags(bench: &Bench) -> CmdResult<()> {
     if bench.load == WorkloadKind::Leases && bench.leases < bench.clients {
         bail!(code::USAGE, "each client needs a lease; raise --leases, or lower --clients");
     }
+    if bench.load == WorkloadKind::Watchers && bench.keys < bench.clients.into() {
+        bail!(code::USAGE, "each client needs a key; raise --keys, or lower --clients");
+    }
     Ok(())
 }
 
@@ -91,6 +95,7 @@ async fn prepare_each(bench: &Arc<Bench>, connections: Vec<BenchConnection>) -> 
             WorkloadKind::Put => LoadClient::Put(PutClient::prepare(bench, number, connection).await?),
             WorkloadKind::Range => LoadClient::Range(RangeClient::prepare(bench, number, connection).await?),
             WorkloadKind::Txn => LoadClient::Txn(TxnClient::prepare(bench, number, connection).await?),
+            WorkloadKind::Watchers => LoadClient::Watchers(WatchingClient::prepare(bench, number, connection).await?),
             WorkloadKind::Keepalive => LoadClient::KeepAlive(KeepAliveClient::prepare(&connection).await?),
             other => unreachable!("{other:?} has its own preparation"),
         });
@@ -133,7 +138,7 @@ impl LoadClient {
             // An error counts in the warm-up too, because it may end the client.
             stats.add_error(self.operation(), status_text(&status));
             // The responses on a stream may no longer match its requests.
-            if matches!(self, Self::Watch(_) | Self::KeepAlive(_) | Self::Leases(_)) {
+            if matches!(self, Self::Watch(_) | Self::Watchers(_) | Self::KeepAlive(_) | Self::Leases(_)) {
                 break;
             }
             sleep(RETRY_DELAY).await;
@@ -148,6 +153,7 @@ impl LoadClient {
             Self::Put(client) => client.put().await?,
             Self::Range(client) => client.read().await?,
             Self::Txn(client) => client.update().await?,
+            Self::Watchers(client) => client.put_and_receive().await?,
             Self::KeepAlive(client) => client.renew().await?,
             // These record their own latencies.
             Self::Watch(fan_out) => return fan_out.deliver(stats).await,
@@ -162,7 +168,7 @@ impl LoadClient {
             Self::Put(_) => BenchOp::Put,
             Self::Range(_) => BenchOp::Range,
             Self::Txn(_) => BenchOp::Txn,
-            Self::Watch(_) => BenchOp::Watch,
+            Self::Watch(_) | Self::Watchers(_) => BenchOp::Watch,
             Self::KeepAlive(_) | Self::Leases(_) => BenchOp::KeepAlive,
         }
     }
