@@ -67,21 +67,29 @@ async fn status(store: Service, _: Empty) -> Result<StatusResponse, Error> {
 
 async fn alarm(store: Service, request: AlarmRequest) -> Result<AlarmResponse, Error> {
     let AlarmRequest { action, member, alarm: kind } = request;
+    if !matches!(action, ACTIVATE | DEACTIVATE) {
+        return list_alarms(&store, kind).await;
+    }
     let alarm = Alarm { member, kind };
     let audit = |action| store.start_audit(action, &format!("{} member={member:x}", alarm.name()));
-    let alarms = match action {
-        ACTIVATE => Vec::from_iter(audit("alarm raise").finish_with(store.raise_alarm(alarm)).await?),
-        DEACTIVATE => Vec::from_iter(audit("alarm disarm").finish_with(store.disarm_alarm(alarm)).await?),
-        _ => {
-            // etcd lists alarms through its log, and `etcdctl endpoint health` relies on that to detect hung disks.
-            store.node().check_disks().map_err(|why| Error::NotApplied(Reason::NotReady(why)))?;
-            let all = store.alarms(&store.freshest_view().await?)?;
-            all.into_iter().filter(|alarm| kind == 0 || alarm.kind == kind).collect()
-        }
+    let header_before = store.current_header().await;
+    let changed = if action == ACTIVATE {
+        audit("alarm raise").finish_with(store.raise_alarm(alarm)).await?
+    } else {
+        audit("alarm disarm").finish_with(store.disarm_alarm(alarm)).await?
     };
-    let is_write = matches!(action, ACTIVATE | DEACTIVATE);
-    let header = store.current_header().await.map_err(|error| if is_write { error.after_write() } else { error })?;
-    Ok(AlarmResponse { header: Some(header), alarms })
+    // This read can fail on a node that stops, which must still report the success.
+    let header = store.current_header().await.or(header_before).map_err(Error::after_write)?;
+    Ok(AlarmResponse { header: Some(header), alarms: Vec::from_iter(changed) })
+}
+
+/// Lists the alarms of one kind, or all of them if `kind` is 0.
+async fn list_alarms(store: &Service, kind: i32) -> Result<AlarmResponse, Error> {
+    // etcd lists alarms through its log, and `etcdctl endpoint health` relies on that to detect hung disks.
+    store.node().check_disks().map_err(|why| Error::NotApplied(Reason::NotReady(why)))?;
+    let all = store.alarms(&store.freshest_view().await?)?;
+    let alarms = all.into_iter().filter(|alarm| kind == 0 || alarm.kind == kind).collect();
+    Ok(AlarmResponse { header: Some(store.current_header().await?), alarms })
 }
 
 async fn hash(store: Service, HashRequest { revision }: HashRequest) -> Result<HashResponse, Error> {
