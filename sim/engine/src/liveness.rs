@@ -239,7 +239,7 @@ pub async fn check_all<S: Subject>(
         let processes = check.processes(cluster);
         check.await_convergence(cluster, &processes).await?;
         let failed = cluster.members.iter().find(|member| member.must_stop());
-        let full = processes.iter().find(|process| is_full(process));
+        let full = processes.iter().find_map(|process| reported_full_disk(process, &processes));
         if failed.is_none() && full.is_none() {
             cluster.record_recovery();
             check_deadlines(cluster, plan, &healthy).await?;
@@ -261,10 +261,7 @@ pub async fn check_all<S: Subject>(
                         [],
                     )
                 }
-                (None, full) => {
-                    let node = or_none(full.map(|(machine, _)| format!("n{}", machine.node())));
-                    check.timed_out(&format!("{node} has not noticed that its disk has space again"))
-                }
+                (None, full) => check.timed_out(&or_none(full)),
             });
         }
         SimRuntime::sleep(POLL_INTERVAL).await;
@@ -411,8 +408,18 @@ async fn await_removals(cluster: &mut SimCluster, within: Duration) -> Result<()
     Ok(())
 }
 
-fn is_full((_, live): &ProcessHandle) -> bool {
-    live().is_some_and(|live| live.node.disk_full())
+/// Describes a disk of these processes that a node still takes for full. Peers learn of new space from their next ping,
+/// and until then a leader may reject writes.
+fn reported_full_disk((machine, live): &ProcessHandle, processes: &[ProcessHandle]) -> Option<String> {
+    let node = live()?.node;
+    let mut full_ids = node.cluster().disk_full;
+    // It may not be a member yet.
+    if node.disk_full() {
+        full_ids.insert(node.node_id());
+    }
+    let is_full = |(_, other): &&ProcessHandle| other().is_some_and(|other| full_ids.contains(&other.node.node_id()));
+    let (full, _) = processes.iter().find(is_full)?;
+    Some(format!("n{} has not noticed that the disk of n{} has space again", machine.node(), full.node()))
 }
 
 /// A property that some nodes must satisfy by a deadline.

@@ -458,7 +458,7 @@ impl SimCluster {
         let member = &self.members[index];
         let live = member.live().filter(|_| self.fault_model.may_kill(&self.drives(), member.machine.node()))?;
         let incarnation = live.incarnation;
-        self.fault_model.record_stop_request(member.machine.node());
+        self.fault_model.record_stop_request(member.machine.node(), incarnation);
         let monitor = self.monitor.clone();
         let stopped = Arc::new(AtomicBool::new(false));
         self.members[index].stopped = stopped.clone();

@@ -18,7 +18,9 @@ const KIB_PER_S_MIN: u64 = 1_000;
 /// What may have delayed the last stop of a machine.
 #[derive(Debug, Default)]
 pub(super) struct StopDelays {
-    /// When its process was last asked to stop.
+    /// The incarnation that was last asked to stop.
+    incarnation: u64,
+    /// When that process was first asked to stop.
     requested_ns: u64,
     /// How far its clock has jumped since.
     clock_steps_ms: u64,
@@ -27,6 +29,16 @@ pub(super) struct StopDelays {
 }
 
 impl StopDelays {
+    fn record_request(&mut self, incarnation: u64, now_ns: u64) {
+        // A second request joins the stop that is under way, whose timeouts keep running.
+        if self.incarnation == incarnation {
+            return;
+        }
+        self.incarnation = incarnation;
+        self.requested_ns = now_ns;
+        self.clock_steps_ms = 0;
+    }
+
     fn explain(&self, timeout_ms: u64, now_ns: u64) -> bool {
         let overlap_ns =
             |period: &Range<u64>| period.end.min(now_ns).saturating_sub(period.start.max(self.requested_ns));
@@ -48,11 +60,8 @@ impl FaultModel {
     }
 
     /// Records that a node's process is asked to stop.
-    pub(crate) fn record_stop_request(&self, node: u32) {
-        let mut ledger = self.lock();
-        let delays = ledger.stops.entry(node).or_default();
-        delays.requested_ns = global_now();
-        delays.clock_steps_ms = 0;
+    pub(crate) fn record_stop_request(&self, node: u32, incarnation: u64) {
+        self.lock().stops.entry(node).or_default().record_request(incarnation, global_now());
     }
 
     /// Records that a node's clock jumps.
@@ -82,7 +91,8 @@ mod tests {
     fn only_delays_during_the_stop_explain_its_timeout() {
         let explains = |period_ms: Range<u64>, clock_steps_ms, timeout_ms| {
             let period_ns = period_ms.start * MS..period_ms.end * MS;
-            let delays = StopDelays { requested_ns: 10_000 * MS, clock_steps_ms, periods_ns: vec![period_ns] };
+            let periods_ns = vec![period_ns];
+            let delays = StopDelays { incarnation: 1, requested_ns: 10_000 * MS, clock_steps_ms, periods_ns };
             delays.explain(timeout_ms, 15_000 * MS)
         };
         assert!(explains(9_000..14_000, 0, 5_000));
@@ -90,5 +100,16 @@ mod tests {
         assert!(explains(9_000..13_000, 1_000, 5_000));
         assert!(explains(9_000..10_400, 0, 500));
         assert!(!explains(0..10_000, 0, 500));
+    }
+
+    #[test]
+    fn a_clock_step_explains_the_stop_of_its_process_however_often_that_is_requested() {
+        let mut delays = StopDelays::default();
+        delays.record_request(1, 0);
+        delays.clock_steps_ms = 5_000;
+        delays.record_request(1, MS);
+        assert!(delays.explain(5_000, 2 * MS));
+        delays.record_request(2, 3 * MS);
+        assert!(!delays.explain(5_000, 4 * MS));
     }
 }
