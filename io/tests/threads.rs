@@ -18,7 +18,8 @@ use shuttle::future::block_on;
 use shuttle::thread;
 
 mod platform {
-    pub use quorate::inside::{DynDisk, DynWake, Runtime};
+    pub use openraft_rt::Instant;
+    pub use quorate::inside::{DynDisk, DynWake, Moment, Runtime};
 }
 mod request {
     pub use quorate::Written;

@@ -24,8 +24,9 @@ crate::tuning! {
 
     /// The job queue of a disk worker.
     pub const DISK_JOBS: DiskJobsTuning = "disk_jobs" {
-        /// How many low-priority jobs stay ahead of each high-priority job, to prevent starvation.
-        low_ahead_max: usize = 2, drawn 1..=4;
+        /// How many low-priority jobs stay ahead of each high-priority job, to prevent starvation. The slices of
+        /// file removal that they free must exceed the largest commit.
+        low_ahead_max: usize = 16, drawn 1..=4;
     }
 
     /// The members of a cluster.

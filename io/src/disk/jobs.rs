@@ -2,13 +2,14 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::time::Duration;
 
 use futures_channel::oneshot;
 use quorate_core::disk::{Disk, Step, Wake, Worker};
 use quorate_core::tuning::DISK_JOBS;
 
 use super::panic::{WorkerPanic, report_panic};
-use crate::platform::{DynDisk, DynWake};
+use crate::platform::{DynDisk, DynWake, Instant, Moment};
 use crate::sync::{Arc, Mutex, lock};
 
 /// The worker has stopped. The job may or may not have run.
@@ -20,6 +21,8 @@ pub struct JobsStopped;
 type JobCompletion = Box<dyn FnOnce(&JobWorker) + Send>;
 type DiskJob = Box<dyn FnOnce(&JobWorker) -> JobCompletion + Send>;
 type PanicHandler = Box<dyn FnOnce(WorkerPanic) + Send>;
+/// Returns the pause after a background job of this duration.
+type PausePolicy = std::sync::Arc<dyn Fn(Duration) -> Duration + Send + Sync>;
 
 /// Jobs run in FIFO order, except that a `High` job overtakes `Low` jobs at the end of the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +32,7 @@ pub(crate) enum Priority {
     High,
 }
 
+#[derive(Default)]
 struct JobQueue {
     jobs: VecDeque<DiskJob>,
     /// The low-priority jobs that follow `jobs`.
@@ -38,6 +42,7 @@ struct JobQueue {
     /// The worker has stopped: a new job would wait forever.
     stopped: bool,
     on_panic: Option<PanicHandler>,
+    pause_policy: Option<PausePolicy>,
 }
 
 impl JobQueue {
@@ -85,9 +90,7 @@ impl fmt::Debug for Jobs {
 impl Jobs {
     /// Starts a worker on `disk`.
     pub fn start(disk: &DynDisk, name: &str) -> Self {
-        let queue =
-            JobQueue { jobs: VecDeque::new(), low: VecDeque::new(), closed: false, stopped: false, on_panic: None };
-        let queue = Arc::new(Mutex::new(queue));
+        let queue = Arc::new(Mutex::new(JobQueue::default()));
         let wake = disk.start(name, JobWorker { name: name.to_owned(), disk: disk.clone(), queue: queue.clone() });
         Self { handle: Arc::new(QueueHandle { queue, wake }), priority: Priority::Normal }
     }
@@ -96,6 +99,11 @@ impl Jobs {
     /// otherwise be recorded as the cause.
     pub(crate) fn on_panic(&self, handler: impl FnOnce(WorkerPanic) + Send + 'static) {
         lock(&self.handle.queue).on_panic = Some(Box::new(handler));
+    }
+
+    /// Sets how long the worker pauses after a [background job](Self::post_background), given the job's duration.
+    pub(crate) fn set_pause_policy(&self, policy: impl Fn(Duration) -> Duration + Send + Sync + 'static) {
+        lock(&self.handle.queue).pause_policy = Some(std::sync::Arc::new(policy));
     }
 
     /// A handle to the same queue whose jobs have this priority.
@@ -141,6 +149,19 @@ impl Jobs {
         }));
     }
 
+    /// As [`post`](Self::post). The worker then leaves the disk to others for as long as the pause policy says, unless
+    /// a job of a higher priority waits.
+    pub(crate) fn post_background(&self, job: impl FnOnce(&DynDisk) + Send + 'static) {
+        self.push(Box::new(move |worker: &JobWorker| {
+            worker.step(|disk| {
+                let started = Moment::now();
+                job(disk);
+                worker.pause_after(started.elapsed());
+            });
+            Box::new(|_: &JobWorker| {})
+        }));
+    }
+
     /// Waits for the queued jobs and rejects later ones, even if other handles exist.
     pub async fn finish(&self) {
         let (sender, receiver) = oneshot::channel::<()>();
@@ -178,6 +199,19 @@ struct JobWorker {
 impl JobWorker {
     fn step<T>(&self, step: impl FnOnce(&DynDisk) -> T) -> T {
         report_panic(&self.name, self, |worker| step(&worker.disk), Self::panicked)
+    }
+
+    fn pause_after(&self, worked: Duration) {
+        let (policy, is_awaited) = {
+            let queue = lock(&self.queue);
+            (queue.pause_policy.clone(), !queue.jobs.is_empty())
+        };
+        let Some(policy) = policy else { return };
+        // The policy learns of the work even if there is no pause.
+        let pause = policy(worked);
+        if !is_awaited {
+            self.disk.throttle(pause);
+        }
     }
 
     fn panicked(&self, panic: WorkerPanic) {

@@ -1,5 +1,6 @@
-//! Removes obsolete files in slices. Freeing a gigabyte takes seconds on a volume mounted with `discard`, and a commit
-//! cannot preempt a job of the store's worker.
+//! Removes obsolete files in slices, within the budget for background work. On a volume mounted with `discard`, freeing
+//! a gigabyte occupies the device for seconds, and a sync of the log waits for every discard before it. Nor can a
+//! commit preempt a job of the store's worker.
 
 use std::path::Path;
 
@@ -20,6 +21,7 @@ impl FileRemover {
     pub(super) fn new(store_dir: &StoreDirectory) -> Self {
         let step_bytes = store_dir.thresholds.step_bytes.max(BLOCK_BYTES as u64);
         let slice_bytes = step_bytes.saturating_mul(STORE_FILES.removal_steps.get());
+        let slice_bytes = STORE_FILES.removal_bytes_max.limit(slice_bytes);
         Self { jobs: store_dir.jobs.with_priority(Priority::Low), slice_bytes }
     }
 
@@ -31,9 +33,11 @@ impl FileRemover {
         for slices in (1..whole_slices).rev() {
             let path = path.to_owned();
             let len = slices * self.slice_bytes;
-            self.jobs.post(move |disk| _ = disk.open(&path, OpenMode::Existing).and_then(|file| file.set_len(len)));
+            self.jobs.post_background(move |disk| {
+                _ = disk.open(&path, OpenMode::Existing).and_then(|file| file.set_len(len));
+            });
         }
         let path = path.to_owned();
-        self.jobs.post(move |disk| _ = disk.remove(&path));
+        self.jobs.post_background(move |disk| _ = disk.remove(&path));
     }
 }

@@ -85,7 +85,7 @@ fn invalid_plan_is_rejected_with_its_field_or_path() {
 fn a_violation_of_a_plan_file_is_reproduced_by_the_file() {
     let file = scratch("canary.plan");
     let path = file.to_str().expect("the path is UTF-8");
-    RunPlan::draw(3).with_canary().save(&file, "a bug on purpose").expect("the scratch directory is writable");
+    RunPlan::draw(4).with_canary().save(&file, "a bug on purpose").expect("the scratch directory is writable");
     let output = sim(&["replay", path]);
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{text}");

@@ -46,7 +46,7 @@ fn busy() -> RunPlan {
 
 #[test]
 fn recording_and_replay_produce_the_same_run() {
-    for plan in [Preset::Mixed.draw(5), RunPlan::draw(3).with_canary()] {
+    for plan in [Preset::Mixed.draw(5), RunPlan::draw(4).with_canary()] {
         let replayed = run(&plan, 0);
         let (report, recorded) = record(&plan);
         assert_eq!(report.hash, replayed.hash);
@@ -108,7 +108,7 @@ fn timeline_marks_and_explains_the_operations_of_a_violation() {
     assert!(pair.iter().all(|index| story.iter().any(|line| line.starts_with(&format!("#{index}: at ")))), "{story:?}");
     assert!(rows(&data, "commands").iter().any(|row| row[1].as_str().is_some_and(|c| c.ends_with("replay 3"))));
 
-    let (report, recorded) = record(&RunPlan::draw(3).with_canary());
+    let (report, recorded) = record(&RunPlan::draw(4).with_canary());
     let data = self::data(&page(&report, recorded));
     let story = data["violation"]["story"].to_string();
     assert!(
@@ -130,11 +130,11 @@ fn timeline_command_writes_the_page_and_reports_the_result() {
     let (code, printed) = sim(&["timeline", "5", "-o", &clean]);
     assert_eq!(code, Some(0), "{printed}");
     assert!(printed.contains("clean; hash "), "{printed}");
-    RunPlan::draw(3).with_canary().save(Path::new(&plan), "a canary").expect("it can be written");
+    RunPlan::draw(4).with_canary().save(Path::new(&plan), "a canary").expect("it can be written");
     let (code, printed) = sim(&["timeline", &plan, "-o", &red]);
     assert_eq!(code, Some(1), "{printed}");
     let page = std::fs::read_to_string(&red).expect("it was written");
-    assert!(page.contains("red.plan (seed: 3) violates: state machine equality</title>"));
+    assert!(page.contains("red.plan (seed: 4) violates: state machine equality</title>"));
     assert!(!page.contains("http://") && !page.contains("https://"), "it needs no network");
     assert_eq!(sim(&["timeline", "5", "-o", "/no/such/folder/x.html"]).0, Some(2));
     assert_eq!(sim(&["timeline", "no-such.plan", "-o", &clean]).0, Some(2));

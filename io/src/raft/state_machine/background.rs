@@ -1,17 +1,19 @@
-//! The budget for background work: rewrites, backups, snapshot transfers and the ticks that work off a backlog.
+//! The budget for background work: rewrites, file removal, backups, snapshot transfers and the ticks that work off a
+//! backlog.
 //!
 //! A job works in steps. Each step adds to the node's *debt*: its duration, times a factor that grows with the time
 //! that writes currently wait on this node. The debt falls with the clock, and a job pauses until it is paid. So the
 //! jobs of a node share one budget however many overlap, and take only their shortest pauses while no write waits.
 //!
-//! A job's pause is also bounded by a multiple of its own step, so every job keeps a share of the time. No job holds
-//! anything that another one waits for, so a backup to a stalled client delays nothing.
+//! A job's pause is also bounded by a multiple of its own step, so every job keeps a share of the time. Only a removal
+//! occupies a worker while it pauses, so a backup to a stalled client delays nothing.
 //!
 //! Store commits do not wait for this budget: they have a deadline, and `store/pacer.rs` spreads them up to it. The
 //! delay that they cause to writes makes the other jobs yield.
 
 use std::io;
 use std::ops::Sub;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::StateMachineStore;
@@ -31,6 +33,8 @@ pub enum BackgroundKind {
     Ticks,
     /// An automatic defragmentation.
     Rewrite,
+    /// Freeing the space of obsolete files.
+    Removal,
     /// A snapshot for a client.
     Backup,
 }
@@ -45,6 +49,8 @@ impl BackgroundKind {
             Self::Ticks => (worked, 3 * worked),
             // Commits share its worker, and nobody waits for it. A long pause would lengthen its next step.
             Self::Rewrite => (worked.min(BACKGROUND.pause_max.get()), FACTOR_MAX * worked),
+            // It pauses on the store's worker, so a commit may wait for the rest of one pause.
+            Self::Removal => (Duration::ZERO, 3 * worked),
             Self::Backup => (Duration::ZERO, FACTOR_MAX * worked),
         }
     }
@@ -111,8 +117,7 @@ impl BackgroundJob {
             return;
         }
         let worked = std::mem::take(&mut self.worked);
-        let write_delay = self.store.write_delay();
-        let pause = lock(&self.store.inner.background).charge(self.kind, worked, write_delay, Moment::now());
+        let pause = self.store.charge_background(self.kind, worked);
         if !pause.is_zero() {
             Runtime::sleep(pause).await;
         }
@@ -122,6 +127,22 @@ impl BackgroundJob {
 impl StateMachineStore {
     pub(crate) fn background_job(&self, kind: BackgroundKind) -> BackgroundJob {
         BackgroundJob { store: self.clone(), kind, worked: Duration::ZERO }
+    }
+
+    /// Subjects the removal of files to the budget. The last view of a file starts it, so no task drives it.
+    pub(super) fn pace_file_removal(&self) {
+        let Some(disk) = &self.inner.disk else { return };
+        let inner = Arc::downgrade(&self.inner);
+        disk.store_dir.jobs.set_pause_policy(move |worked| match inner.upgrade() {
+            Some(inner) => Self { inner }.charge_background(BackgroundKind::Removal, worked),
+            None => Duration::ZERO,
+        });
+    }
+
+    /// Charges work that has just ended, and returns the pause of its job.
+    fn charge_background(&self, kind: BackgroundKind, worked: Duration) -> Duration {
+        let write_delay = self.write_delay();
+        lock(&self.inner.background).charge(kind, worked, write_delay, Moment::now())
     }
 
     /// How long writes have been waiting for this node's disk and state machine. Waits for peers do not count, because
@@ -140,7 +161,7 @@ impl StateMachineStore {
 
 #[cfg(test)]
 mod tests {
-    use super::BackgroundKind::{Backup, Rewrite, Ticks, Transfer};
+    use super::BackgroundKind::{Backup, Removal, Rewrite, Ticks, Transfer};
     use super::*;
 
     const STEP: Duration = Duration::from_millis(5);
@@ -173,7 +194,7 @@ mod tests {
 
     #[test]
     fn every_job_keeps_its_share_however_long_writes_wait() {
-        assert_eq!(shares([Transfer, Ticks, Rewrite, Backup], 1_000), [50, 25, 12, 12]);
+        assert_eq!(shares([Transfer, Ticks, Removal, Rewrite, Backup], 1_000), [50, 25, 25, 12, 12]);
     }
 
     #[test]

@@ -110,7 +110,9 @@ impl OpenedStore {
 
     /// Returns the store, ready to apply entries.
     pub(crate) fn owned_by(self, owner: StoreOwner) -> StateMachineStore {
-        StateMachineStore { inner: Arc::new(StateMachineInner { owner, ..self.0 }) }
+        let store = StateMachineStore { inner: Arc::new(StateMachineInner { owner, ..self.0 }) };
+        store.pace_file_removal();
+        store
     }
 
     /// See [`StateMachineStore::close`].

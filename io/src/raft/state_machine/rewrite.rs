@@ -28,7 +28,7 @@ impl StateMachineStore {
         self.rewrite_until(None).await
     }
 
-    /// Reclaims nearly all garbage at full speed. Returns once the old files that no view holds are removed.
+    /// Reclaims nearly all garbage, copying at full speed. Returns once the old files that no view holds are removed.
     ///
     /// # Errors
     /// See [`rewrite`](Self::rewrite).

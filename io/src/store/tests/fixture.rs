@@ -7,6 +7,7 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::async_runtime::watch::Watch;
@@ -36,12 +37,14 @@ pub fn file_names(dir: &TempDir) -> Vec<String> {
 #[derive(Clone, Debug)]
 pub struct CrashDisk(Arc<AtomicI64>, Arc<AtomicBool>, Arc<AtomicU64>, Arc<AtomicU64>, Arc<DiskTraffic>);
 
-/// Disk statistics, in bytes.
+/// Disk statistics. Sizes are in bytes.
 #[derive(Debug, Default)]
 pub struct DiskTraffic {
     pub written: AtomicU64,
     /// The most that one call has freed.
     pub freed_max: AtomicU64,
+    /// How often a worker has offered to pause.
+    pub pauses: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -159,6 +162,9 @@ impl Disk for CrashDisk {
         let used: u64 =
             std::fs::read_dir(dir).ok()?.flatten().filter_map(|file| Some(file.metadata().ok()?.len())).sum();
         Some(self.3.load(Ordering::SeqCst).saturating_sub(used))
+    }
+    fn throttle(&self, _: Duration) {
+        self.traffic().pauses.fetch_add(1, Ordering::SeqCst);
     }
     fn start<W: Worker>(&self, name: &str, worker: W) -> Self::Wake {
         RealDisk.start(name, worker)

@@ -201,14 +201,38 @@ fn rewrite_jobs_write_and_free_a_bounded_amount() {
     });
 }
 
+/// Removes value files while a job of this priority waits. Returns how often the worker consulted the budget to pause.
+async fn removal_pauses(waiting: Priority) -> u64 {
+    let mut it = CheckedStore::new().await;
+    it.commit(&large(0..100, 1)).await;
+    let view = it.fx.store.view();
+    it.commit(&removed(0..100)).await;
+    assert!(it.value_bytes().await > 10 * THRESHOLDS.file_bytes as usize);
+    let jobs = it.fx.store.staging_dir().unwrap().0.jobs.with_priority(waiting);
+    let (resume, paused) = std::sync::mpsc::channel::<()>();
+    jobs.post(move |_| _ = paused.recv());
+    drop(view);
+    it.disk.traffic().pauses.store(0, SeqCst);
+    let (done, ()) = futures_util::future::join(jobs.run(|_| ()), async { drop(resume) }).await;
+    done.unwrap();
+    assert_eq!(it.value_bytes().await, 0);
+    it.disk.traffic().pauses.load(SeqCst)
+}
+
+#[test]
+fn removal_pauses_between_slices_unless_a_more_urgent_job_waits() {
+    assert!(block_on(removal_pauses(Priority::Low)) > 10);
+    assert_eq!(block_on(removal_pauses(Priority::Normal)), 0);
+}
+
 #[test]
 fn a_commit_waits_for_few_of_the_files_that_are_being_removed() {
     block_on(async {
         let mut it = CheckedStore::new().await;
-        it.commit(&large(0..100, 1)).await;
+        it.commit(&large(0..250, 1)).await;
         let view = it.fx.store.view();
         let files = value_files(&it.dir).len();
-        it.commit(&removed(0..100)).await;
+        it.commit(&removed(0..250)).await;
         it.apply(&removed([0])).await;
         let jobs = it.fx.store.staging_dir().unwrap().0.jobs;
         let dir = it.dir.path().to_owned();
@@ -220,8 +244,8 @@ fn a_commit_waits_for_few_of_the_files_that_are_being_removed() {
         let after = jobs.run(move |_| dir.read_dir().unwrap().count());
         let (built, after, ()) = futures_util::future::join3(it.fx.build(), after, async { drop(resume) }).await;
         built.unwrap();
-        assert!(files > 10);
-        assert_eq!(before - after.unwrap(), 4, "two before the commit, and two before the count");
+        assert!(files > 32);
+        assert_eq!(before - after.unwrap(), 32, "16 before the commit, and 16 before the count");
         assert_eq!(it.value_bytes().await, 0);
         it.check().await;
     });
