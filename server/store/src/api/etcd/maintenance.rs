@@ -72,14 +72,11 @@ async fn alarm(store: Service, request: AlarmRequest) -> Result<AlarmResponse, E
     }
     let alarm = Alarm { member, kind };
     let audit = |action| store.start_audit(action, &format!("{} member={member:x}", alarm.name()));
-    let header_before = store.current_header().await;
-    let changed = if action == ACTIVATE {
+    let (header, changed) = if action == ACTIVATE {
         audit("alarm raise").finish_with(store.raise_alarm(alarm)).await?
     } else {
         audit("alarm disarm").finish_with(store.disarm_alarm(alarm)).await?
     };
-    // This read can fail on a node that stops, which must still report the success.
-    let header = store.current_header().await.or(header_before).map_err(Error::after_write)?;
     Ok(AlarmResponse { header: Some(header), alarms: Vec::from_iter(changed) })
 }
 

@@ -16,8 +16,11 @@ pub(super) fn write(page: &mut MetricsPage<'_>, node: &Node) -> fmt::Result {
     let metrics = node.metrics();
     let cluster = node.cluster();
     let state = node.store().view();
-    let table =
-        MemberTable { membership: state.membership().membership.clone(), registry: MemberRegistry::read(&state) };
+    let table = MemberTable {
+        membership: state.membership().membership.clone(),
+        registry: MemberRegistry::read(&state),
+        revision: quorate_kv::revision(&state),
+    };
     identity(page, &etcd_id(&table, cluster.node_id))?;
     leadership(page, node, &metrics)?;
     entries(page, &metrics)?;

@@ -24,22 +24,29 @@ impl Service {
     }
 
     /// Returns the alarm, if its kind is known.
-    pub(crate) async fn raise_alarm(&self, alarm: Alarm) -> Result<Option<Alarm>> {
+    pub(crate) async fn raise_alarm(&self, alarm: Alarm) -> Result<(ResponseHeader, Option<Alarm>)> {
         if !matches!(alarm.kind, Alarm::NO_SPACE | Alarm::CORRUPT) {
-            return Ok(None);
+            return Ok((self.current_header().await?, None));
         }
-        let raise = |MemberTable { registry, .. }: &mut MemberTable| {
-            if !registry.alarms.contains(&alarm) {
-                registry.alarms.push(alarm);
+        let raise = |alarms: &mut Vec<Alarm>| {
+            if !alarms.contains(&alarm) {
+                alarms.push(alarm);
             }
-            Ok(Some(alarm))
+            Some(alarm)
         };
-        self.set_members(raise).await
+        self.change_alarms(raise).await
     }
 
     /// Returns the alarm, if it had been raised manually.
-    pub(crate) async fn disarm_alarm(&self, alarm: Alarm) -> Result<Option<Alarm>> {
-        self.set_members(|table| Ok(table.registry.alarms.extract_if(.., |raised| *raised == alarm).last())).await
+    pub(crate) async fn disarm_alarm(&self, alarm: Alarm) -> Result<(ResponseHeader, Option<Alarm>)> {
+        self.change_alarms(|alarms| alarms.extract_if(.., |raised| *raised == alarm).last()).await
+    }
+
+    /// The header has the revision of the read before the change. A read after it could fail, and hide the success.
+    async fn change_alarms<T>(&self, change: impl Fn(&mut Vec<Alarm>) -> T) -> Result<(ResponseHeader, T)> {
+        let change = |table: &mut MemberTable| Ok((table.revision, change(&mut table.registry.alarms)));
+        let (revision, result) = self.set_members(change).await?;
+        Ok((self.header(revision), result))
     }
 
     /// Returns this node's unused disk space to the file system.

@@ -16,7 +16,8 @@ use crate::tuning::REJECTION;
 
 impl MemberTable {
     pub(crate) fn of(view: &View) -> Result<Self> {
-        Ok(Self { membership: view.membership().clone(), registry: view.query(|state| MemberRegistry::read(state))? })
+        let (registry, revision) = view.query(|state| (MemberRegistry::read(state), quorate_kv::revision(state)))?;
+        Ok(Self { membership: view.membership().clone(), registry, revision })
     }
 }
 

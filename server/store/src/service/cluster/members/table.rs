@@ -28,10 +28,12 @@ pub(crate) struct MemberInfo {
 }
 
 /// The membership and the registry as of one log entry.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct MemberTable {
     pub(crate) membership: Membership,
     pub(crate) registry: MemberRegistry,
+    /// The revision of the store at that entry.
+    pub(crate) revision: u64,
 }
 
 impl MemberTable {
@@ -218,7 +220,7 @@ mod tests {
     use super::*;
 
     fn one_member() -> MemberTable {
-        let mut table = MemberTable { membership: Membership::default(), registry: MemberRegistry::default() };
+        let mut table = MemberTable::default();
         set_addr(&mut table, 1, "a:1");
         table
     }
