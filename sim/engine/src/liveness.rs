@@ -408,8 +408,8 @@ async fn await_removals(cluster: &mut SimCluster, within: Duration) -> Result<()
     Ok(())
 }
 
-/// Describes a disk of these processes that a node still takes for full. Peers learn of new space from their next ping,
-/// and until then a leader may reject writes.
+/// Describes a disk of these processes that a node still reports as full. Peers learn of new space from their next
+/// ping, and until then a leader may reject writes.
 fn reported_full_disk((machine, live): &ProcessHandle, processes: &[ProcessHandle]) -> Option<String> {
     let node = live()?.node;
     let mut full_ids = node.cluster().disk_full;
