@@ -8,6 +8,7 @@ use quorate_check::log_order::FOLLOWS;
 
 use super::Run;
 use crate::api::kv::{Delete, Format, KvRequest, KvResponse, Operand, Set, Txn, TxnOp};
+use crate::api::lock::LockRequest;
 use crate::api::{KeyRange, Rejection, Request, Response};
 use crate::call::{Call, Outcome, Protocol};
 use crate::coverage::{Coverage, Goal, PROBE};
@@ -84,6 +85,12 @@ pub(super) fn may_reject(run: &Run<'_>, call: &Call) -> bool {
     // Both errors apply to an invalid request for a lock in a cluster that has no locks yet.
     if matches!(call.request, Request::Lock(_)) && call.outcome == Outcome::Rejected(Rejection::UnsupportedVersion) {
         return run.timeline.steps[*run.timeline.window(call).start()].context.version < HISTORY_VERSION;
+    }
+    if let Request::Lock(LockRequest::Release { name, .. }) = &call.request {
+        // A transaction compares and deletes the holder's key: the name, a slash and up to 17 characters of an id.
+        let bytes_max = 2 * (name.len() as u64 + 18) + 3 * PART_BYTES;
+        let may_exceed = bytes_max > run.environment.node(call.node).request_bytes_max;
+        return may_exceed && call.outcome == Outcome::Rejected(Rejection::TooLarge);
     }
     let (Request::Kv(request), Outcome::Rejected(rejection)) = (&call.request, &call.outcome) else { return false };
     let node = run.environment.node(call.node);
@@ -259,6 +266,18 @@ mod tests {
                 run.append(ModelCommand::Request(request.clone(), error));
                 assert_eq!(run.violated(), expected, "{limits:?}, {error:?}");
             }
+        }
+    }
+
+    /// Another node, with a higher limit, may have granted the lock.
+    #[test]
+    fn the_request_limit_applies_to_the_release_of_a_lock() {
+        for (name_bytes, violated) in [(2_000, None), (1_000, Some(FOLLOWS))] {
+            let mut run = TestRun::new();
+            run.environment.nodes.insert(1, NodeOptions { request_bytes_max: 4_000, ..NodeOptions::default() });
+            let release = LockRequest::Release { name: "k".repeat(name_bytes).into(), token: 8 };
+            run.call_with(Request::Lock(release), Outcome::Rejected(Rejection::TooLarge));
+            assert_eq!(run.violated(), violated);
         }
     }
 
