@@ -143,6 +143,8 @@ impl KubernetesLoad {
             let key = rng.random_range(0..self.revisions.len());
             let start = due.unwrap_or_else(Instant::now);
             match self.update_key(client, key).await {
+                // The watchers may have ended without its event.
+                Ok(true) if Instant::now() >= stats.end => return,
                 Ok(true) => stats.record(BenchOp::Update, start, Ok(())),
                 // Another client updated the key first.
                 Ok(false) => {}
