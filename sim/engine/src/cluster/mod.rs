@@ -43,6 +43,8 @@ use foreign_machines::ForeignMachine;
 const STORES_MAX: usize = 3;
 /// How long a deletion may wait behind a snapshot in the queue of the slowest disk.
 const DELETES_WITHIN_NS: u64 = 120_000_000_000;
+/// The same for a node that has caught up.
+const HEALTHY_DELETES_WITHIN_NS: u64 = 5_000_000_000;
 
 /// One machine and what runs on it.
 pub struct SimMember {
@@ -569,13 +571,13 @@ impl SimCluster {
         }
     }
 
-    /// Checks that a node has deleted its old stores. The run has waited only for healthy nodes, so another may still
-    /// have a deletion in its disk's queue. It gets time for that, unless it stops first.
+    /// Checks that a node has deleted its old stores. A deletion has a low priority, and may still be in the disk's
+    /// queue. The node gets time for it, unless it stops first.
     async fn check_stores(&self, index: usize) {
         let member = &self.members[index];
         let number = member.machine.node();
         let is_healthy = self.fault_model.is_healthy(number);
-        let due_ns = global_now() + if is_healthy { 0 } else { DELETES_WITHIN_NS };
+        let due_ns = global_now() + if is_healthy { HEALTHY_DELETES_WITHIN_NS } else { DELETES_WITHIN_NS };
         loop {
             let files = member.machine.drive().files();
             let stores = files.iter().filter(|file| file.extension().is_some_and(|end| end == "db")).count();
