@@ -572,7 +572,7 @@ impl SimCluster {
     }
 
     /// Checks that a node has deleted its old stores. A deletion has a low priority, and may still be in the disk's
-    /// queue. The node gets time for it, unless it stops first.
+    /// queue. The node gets time for it. A node that is not healthy may stop instead.
     async fn check_stores(&self, index: usize) {
         let member = &self.members[index];
         let number = member.machine.node();
