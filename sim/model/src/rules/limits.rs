@@ -8,12 +8,13 @@ use quorate_check::log_order::FOLLOWS;
 
 use super::Run;
 use crate::api::kv::{Delete, Format, KvRequest, KvResponse, Operand, Set, Txn, TxnOp};
-use crate::api::lock::LockRequest;
+use crate::api::lock::{LockRequest, entry_key};
 use crate::api::{KeyRange, Rejection, Request, Response};
 use crate::call::{Call, Outcome, Protocol};
 use crate::coverage::{Coverage, Goal, PROBE};
 use crate::environment::NodeOptions;
 use crate::log::{Entry, ModelCommand};
+use crate::state::locks::delete_if_created;
 use crate::state::settings::ops_needed;
 use crate::state::work::parts;
 use crate::state::{HISTORY_VERSION, KEY_BYTES_MAX, State};
@@ -86,10 +87,10 @@ pub(super) fn may_reject(run: &Run<'_>, call: &Call) -> bool {
     if matches!(call.request, Request::Lock(_)) && call.outcome == Outcome::Rejected(Rejection::UnsupportedVersion) {
         return run.timeline.steps[*run.timeline.window(call).start()].context.version < HISTORY_VERSION;
     }
-    if let Request::Lock(LockRequest::Release { name, .. }) = &call.request {
-        // A transaction compares and deletes the holder's key: the name, a slash and up to 17 characters of an id.
-        let bytes_max = 2 * (name.len() as u64 + 18) + 3 * PART_BYTES;
-        let may_exceed = bytes_max > run.environment.node(call.node).request_bytes_max;
+    if let Request::Lock(LockRequest::Release { name, token }) = &call.request {
+        // The client does not know the holder's key. This lease gives the longest one.
+        let release = delete_if_created(&entry_key(name, i64::MIN), *token);
+        let may_exceed = exceeds_size(&release, &run.environment.node(call.node), true);
         return may_exceed && call.outcome == Outcome::Rejected(Rejection::TooLarge);
     }
     let (Request::Kv(request), Outcome::Rejected(rejection)) = (&call.request, &call.outcome) else { return false };

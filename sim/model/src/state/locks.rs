@@ -48,7 +48,7 @@ impl State {
             }
             LockRequest::Resign { leader } => {
                 let LeaderKey { key, rev, .. } = leader.as_ref().ok_or(Rejection::NoLeaderKey)?;
-                run(self, if_created(key, *rev, TxnOp::Delete(delete(key))))?;
+                run(self, delete_if_created(key, *rev))?;
                 LockResponse::Done { revision: self.mvcc.revision }
             }
             LockRequest::Leader { name } => {
@@ -67,7 +67,7 @@ impl State {
                 self.authorize_read(caller, &queue_range(name))?;
                 let holder = self.queue(name, true).first().copied().filter(|kv| kv.create_revision == *token);
                 let key = holder.map_or_else(|| entry_key(name, 0), |kv| kv.key.clone());
-                let released = run(self, if_created(&key, *token, TxnOp::Delete(delete(&key))))?;
+                let released = run(self, delete_if_created(&key, *token))?;
                 LockResponse::Released { revision: self.mvcc.revision, released }
             }
         })
@@ -81,6 +81,10 @@ pub(crate) fn read_queue(name: &ByteString) -> KvRequest {
 /// Runs an operation if the key has this create revision.
 pub fn if_created(key: &ByteString, revision: i64, op: TxnOp) -> KvRequest {
     KvRequest::Txn(Txn { compare: vec![is_created_at(key, revision)], success: vec![op], failure: Vec::new() })
+}
+
+pub(crate) fn delete_if_created(key: &ByteString, revision: i64) -> KvRequest {
+    if_created(key, revision, TxnOp::Delete(delete(key)))
 }
 
 pub(crate) fn is_created_at(key: &ByteString, revision: i64) -> Compare {
