@@ -21,7 +21,6 @@ impl FileRemover {
     pub(super) fn new(store_dir: &StoreDirectory) -> Self {
         let step_bytes = store_dir.thresholds.step_bytes.max(BLOCK_BYTES as u64);
         let slice_bytes = step_bytes.saturating_mul(STORE_FILES.removal_steps.get());
-        let slice_bytes = STORE_FILES.removal_bytes_max.limit(slice_bytes);
         Self { jobs: store_dir.jobs.with_priority(Priority::Low), slice_bytes }
     }
 

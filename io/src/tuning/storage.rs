@@ -101,11 +101,9 @@ quorate_core::tuning! {
         buffer_bytes: usize = 1 << 20, drawn 256..=4 << 10;
         /// Value files get longer once a store has about this many, because each one stays open.
         value_files: u64 = 128, drawn 4..=32;
-        /// An obsolete file is freed in slices of this multiple of `Thresholds::step_bytes`. With much smaller
-        /// slices, a disk with a high latency would remove files more slowly than it writes them.
-        removal_steps: u64 = 16, drawn 4..=8;
-        /// The limit on such a slice, because a log sync on the same disk can wait for it.
-        removal_bytes_max: u64 = 8 << 20, drawn 32 << 10..=256 << 10;
+        /// An obsolete file is freed in slices of this multiple of `Thresholds::step_bytes`. A sync of the log on the
+        /// same disk can wait for one slice.
+        removal_steps: u64 = 2, drawn 4..=16;
         /// The most rows in a prefetch batch of a scan.
         scan_rows_max: usize = 512, drawn 1..=16;
         /// A prefetch batch of a scan ends at this size.

@@ -244,8 +244,8 @@ fn a_commit_waits_for_few_of_the_files_that_are_being_removed() {
         let after = jobs.run(move |_| dir.read_dir().unwrap().count());
         let (built, after, ()) = futures_util::future::join3(it.fx.build(), after, async { drop(resume) }).await;
         built.unwrap();
-        assert!(files > 32);
-        assert_eq!(before - after.unwrap(), 32, "16 before the commit, and 16 before the count");
+        assert!(files > 4);
+        assert_eq!(before - after.unwrap(), 4, "16 slices before the commit, 16 before the count, and 8 in a file");
         assert_eq!(it.value_bytes().await, 0);
         it.check().await;
     });
