@@ -143,23 +143,17 @@ impl Jobs {
     where
         F: FnOnce(&DynDisk) + Send + 'static,
     {
-        self.push(Box::new(move |worker: &JobWorker| {
-            worker.step(job);
-            Box::new(|_: &JobWorker| {})
-        }));
+        self.post_to_worker(|worker| job(&worker.disk));
     }
 
     /// As [`post`](Self::post). The worker then leaves the disk to others for as long as the pause policy says, unless
     /// a job of a higher priority waits.
     pub(crate) fn post_background(&self, job: impl FnOnce(&DynDisk) + Send + 'static) {
-        self.push(Box::new(move |worker: &JobWorker| {
-            worker.step(|disk| {
-                let started = Moment::now();
-                job(disk);
-                worker.pause_after(started.elapsed());
-            });
-            Box::new(|_: &JobWorker| {})
-        }));
+        self.post_to_worker(|worker| {
+            let started = Moment::now();
+            job(&worker.disk);
+            worker.pause_after(started.elapsed());
+        });
     }
 
     /// Waits for the queued jobs and rejects later ones, even if other handles exist.
@@ -169,6 +163,13 @@ impl Jobs {
         let last: DiskJob = Box::new(move |_: &JobWorker| Box::new(move |_: &JobWorker| drop(sender)));
         self.push_and(last, |queue| queue.closed = true);
         let _ = receiver.await;
+    }
+
+    fn post_to_worker(&self, job: impl FnOnce(&JobWorker) + Send + 'static) {
+        self.push(Box::new(move |worker: &JobWorker| {
+            worker.step(|_| job(worker));
+            Box::new(|_: &JobWorker| {})
+        }));
     }
 
     fn push(&self, job: DiskJob) {
