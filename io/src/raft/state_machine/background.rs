@@ -8,8 +8,8 @@
 //! A job's pause is also bounded by a multiple of its own step, so every job keeps a share of the time. Only a removal
 //! occupies a worker while it pauses, so a backup to a stalled client delays nothing.
 //!
-//! Store commits do not wait for this budget: they have a deadline, and `store/pacer.rs` spreads them up to it. The
-//! delay that they cause to writes makes the other jobs yield.
+//! Store commits are outside this budget: they have a deadline, and `store/pacer.rs` spreads them up to it. The delay
+//! that they cause to writes makes the other jobs yield. A commit waits at most for the rest of one removal's pause.
 
 use std::io;
 use std::ops::Sub;
