@@ -107,8 +107,10 @@ fn miss_and_catch_up(test: &str, flags: &[&str], load: &Load) -> u64 {
 #[test]
 #[ignore = "writes 100,000 keys"]
 fn lagging_member_catches_up_from_a_snapshot_under_load() {
-    // The snapshot after 50,000 entries must be durable, and the log truncated, before the member returns.
-    miss_and_catch_up("catch-up", &[], &Load { writes: 100_000, keys: 20_000, value_bytes: 100 });
+    // The snapshot after 50,000 entries must be durable, and the log truncated, before the member returns. With the
+    // default limit of a large host, the first snapshot would come later.
+    let load = Load { writes: 100_000, keys: 20_000, value_bytes: 100 };
+    miss_and_catch_up("catch-up", &["--memory-limit-mib", "1024"], &load);
 }
 
 #[test]
