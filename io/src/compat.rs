@@ -43,3 +43,10 @@ const _: fn(&Node, &crate::View) = |node, view| {
     is_sync(node.applied().changed());
     is_sync(node.leadership().changed());
 };
+
+/// This type was unwind safe in a release.
+const _: fn(&Node) = |node| {
+    fn is_unwind_safe(_: impl std::panic::UnwindSafe + std::panic::RefUnwindSafe) {}
+
+    is_unwind_safe(node.applied());
+};

@@ -8,6 +8,7 @@
 //! wait for that, so its view can be older by one rest.
 
 use std::future::poll_fn;
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex};
@@ -28,7 +29,8 @@ pub(super) struct ApplyDemand {
     is_signalled: AtomicBool,
     /// When the last rest has ended, or the current one ends at the latest.
     rest_end: Mutex<Option<Moment>>,
-    apply_loop: AtomicWaker,
+    /// [`Applied`](crate::Applied) is unwind safe. A panic of its user cannot leave this waker inconsistent.
+    apply_loop: AssertUnwindSafe<AtomicWaker>,
 }
 
 impl ApplyDemand {
