@@ -44,7 +44,7 @@ pub trait ValueTail: Any + Send + Sync {
     fn size(&self) -> usize;
     /// The CRC-32C of the bytes.
     fn crc(&self) -> u32;
-    /// `None` if the store has failed.
+    /// `None` if the bytes are corrupt, or the store has failed.
     fn read(&self) -> Option<Bytes>;
     /// See [`File::prefetch`](crate::disk::File::prefetch).
     fn prefetch(&self) -> bool {
@@ -54,8 +54,9 @@ pub trait ValueTail: Any + Send + Sync {
     fn extent(&self) -> Option<Extent> {
         None
     }
-    /// The tail at another [extent](Self::extent); `None` if that is in another file.
-    fn in_same_file(&self, _: Extent) -> Option<Arc<dyn ValueTail>> {
+    /// The tail at another [extent](Self::extent), which the row with this key and head refers to or once did; `None`
+    /// if that is in another file.
+    fn in_same_file(&self, _extent: Extent, _key: &[u8], _head: &[u8]) -> Option<Arc<dyn ValueTail>> {
         None
     }
 }
@@ -74,7 +75,8 @@ impl Value {
         self.len() == 0
     }
 
-    /// The whole value. `None` on a disk error: the node then discards the result of the `apply` or query, and stops.
+    /// The whole value. `None` on corruption or a disk error: the node then discards the result of the `apply` or
+    /// query. It repeats the `apply` once it has repaired the value.
     pub fn read(&self) -> Option<Bytes> {
         match &self.tail {
             None => Some(self.head.clone()),
@@ -187,11 +189,15 @@ pub struct Layout {
     /// Keys that most commands and queries read, such as settings and counters. A node caches the first eight, so that
     /// reading them needs no search.
     pub cached: &'static [&'static [u8]],
+    /// Names a corrupt value in errors and log lines, given its key and its [head](Self::head_len). The default is
+    /// `the value of key "…"`.
+    pub describe: fn(key: &[u8], head: &[u8]) -> String,
 }
 
 impl Default for Layout {
     fn default() -> Self {
-        Self { head_len: |_, _| 0, counted: &[], cached: &[] }
+        let describe = |key: &[u8], _: &[u8]| format!("the value of key \"{}\"", key.escape_ascii());
+        Self { head_len: |_, _| 0, counted: &[], cached: &[], describe }
     }
 }
 
@@ -212,6 +218,12 @@ impl Layout {
     #[must_use]
     pub fn caching(self, cached: &'static [&'static [u8]]) -> Self {
         Self { cached, ..self }
+    }
+
+    /// Sets [`describe`](Self::describe).
+    #[must_use]
+    pub fn describing(self, describe: fn(&[u8], &[u8]) -> String) -> Self {
+        Self { describe, ..self }
     }
 }
 

@@ -125,7 +125,7 @@ pub use bytes::Bytes;
 pub use quorate_core::bootstrap::{BootstrapError, InitialCluster};
 pub use quorate_core::config::{Timing, TimingError};
 pub use quorate_core::log::writer::LogOptions;
-pub use quorate_core::wire::{Reason, WriteError};
+pub use quorate_core::wire::{CorruptValue, Reason, WriteError};
 pub use quorate_core::{
     ClusterId, Context, Layout, LogId, Member, MemberStatus, MeteredState, NodeId, NodeStatus, StateMachine, StateMut,
     StateRef, Value, Work,
@@ -155,8 +155,8 @@ pub mod inside {
     pub use crate::disk::jobs::{Jobs, JobsStopped};
     pub use crate::node::inspect::{discard_data_on, has_data, has_data_on, inspect_on, is_node_file};
     pub use crate::node::{
-        BackupPieces, FanoutError, InitialCopy, InitialData, SlowForwarded, Stopwatch, WriteTimes, check_peer_security,
-        read_bootstrap, read_pieces, restore_copy_on, restore_on,
+        BackupPieces, FanoutError, InitialCopy, InitialData, SlowForwarded, Stopwatch, UnrepairedValue, WriteTimes,
+        check_peer_security, read_bootstrap, read_pieces, restore_copy_on, restore_on,
     };
     pub use crate::platform::{DynDisk, DynNet, DynPlatform, DynWake, Moment, Platform, RowMeter, Runtime, Spawner};
     pub use crate::sync::lock;

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::proto::DecodeError;
+use crate::store_index::Extent;
 use crate::types::ClusterId;
 
 /// A write that is not known to be applied.
@@ -82,6 +83,31 @@ pub enum Reason {
     /// The request is invalid.
     #[error("invalid request: {0}")]
     Invalid(String),
+    /// A stored value has failed its checksum. The node keeps running, and a retry succeeds once a peer has supplied a
+    /// good copy.
+    #[error(transparent)]
+    Corrupt(Box<CorruptValue>),
+}
+
+/// A stored value that has failed its checksum.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{name} is corrupt on this node, and no other member has supplied a good copy yet")]
+#[non_exhaustive]
+pub struct CorruptValue {
+    /// Which value it is: see [`Layout::describe`](crate::Layout::describe).
+    pub name: String,
+    /// Where this node has stored it.
+    #[doc(hidden)]
+    pub extent: Extent,
+    /// The error of the read, which names the file.
+    pub cause: String,
+}
+
+impl CorruptValue {
+    #[doc(hidden)]
+    pub fn new(name: String, extent: Extent, cause: String) -> Self {
+        Self { name, extent, cause }
+    }
 }
 
 impl Reason {
@@ -131,6 +157,8 @@ impl WriteError {
             Reason::Invalid(text) => (10, text.as_str()),
             Reason::Failed(text) => (11, text.as_str()),
             Reason::DiskFull(whose) => (12, whose.as_str()),
+            // Only reads fail this way, and they are not forwarded.
+            Reason::Corrupt(value) => (9, value.name.as_str()),
         };
         proto.code = code;
         proto.text = text.to_owned();

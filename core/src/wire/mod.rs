@@ -26,11 +26,12 @@ mod member;
 mod message;
 mod pull;
 mod rope;
+pub mod value_copy;
 
 pub use append::{AppendRequest, AppendResponse, ENTRIES_MAX};
 pub use dial_target::{Contact, DialTarget};
 pub use envelope::ResponseEnvelope;
-pub use failure::{Reason, WriteError};
+pub use failure::{CorruptValue, Reason, WriteError};
 pub use fanout::{FanoutQuery, FanoutReply, QUERY_BYTES_MAX, REPLY_BYTES_MAX};
 pub use frame::{FRAME_BYTES_MAX, FRAME_HEADER_BYTES, Frame, FrameError, FrameKind, decode_frame, encode_frame};
 pub use handshake::{

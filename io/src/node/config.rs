@@ -21,7 +21,7 @@ use crate::transport::TransportConfig;
 /// Any free loopback port.
 const ANY_PORT: &str = "127.0.0.1:0";
 /// Longer durations are clamped to this, so that adding them to an instant cannot overflow.
-const TIME_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+pub(super) const TIME_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Where a node stores its log, vote and state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -148,6 +148,9 @@ pub struct NodeConfig {
     pub log: LogConfig,
     /// The state machine's store.
     pub store: StoreConfig,
+    /// The rate at which the scrubber reads the store from the disk, to find corruption before a request does. It
+    /// yields to writes, and begins at most one pass per hour. Default 2 MiB; 0 disables it.
+    pub scrub_bytes_per_second: u64,
     /// Snapshots and purging.
     pub compaction: CompactionConfig,
     /// Connections to peers.
@@ -203,6 +206,7 @@ impl NodeConfig {
             reserve_bytes: 64 << 20,
             log: LogConfig::default(),
             store: StoreConfig::default(),
+            scrub_bytes_per_second: 2 << 20,
             compaction: CompactionConfig::default(),
             transport: TransportConfig::default(),
             feature_level: FEATURE_LEVEL,

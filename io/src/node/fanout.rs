@@ -18,6 +18,8 @@ use crate::sync::lock;
 use crate::transport::PeerTarget;
 use crate::tuning::node::FANOUT_HANDLERS;
 
+/// Peers recognise this text.
+pub(super) const UNKNOWN_TOPIC: &str = "it is starting, or its version does not know this query";
 const TIMED_OUT: &str = "its handler timed out";
 
 /// Why a member returned no result for a fanout query.
@@ -64,7 +66,7 @@ impl Fanout {
     async fn run_handler(&self, FanoutQuery { topic, body }: FanoutQuery) -> Result<Bytes, String> {
         check_length("query", &body, QUERY_BYTES_MAX)?;
         let handler = lock(&self.handlers).get(&topic).cloned();
-        let handler = handler.ok_or("it is starting, or its version does not know this query")?;
+        let handler = handler.ok_or(UNKNOWN_TOPIC)?;
         // The map holds one reference, and so does each query in flight.
         if FANOUT_HANDLERS.in_flight_max.is_exceeded_by(Arc::strong_count(&handler) - 1) {
             return Err("it has too many queries in flight".to_owned());
@@ -104,7 +106,12 @@ impl Fanout {
         })
     }
 
-    async fn query_peer(&self, to: &PeerTarget, query: FanoutQuery, timeout: Duration) -> QueryResult<FanoutReply> {
+    pub(super) async fn query_peer(
+        &self,
+        to: &PeerTarget,
+        query: FanoutQuery,
+        timeout: Duration,
+    ) -> QueryResult<FanoutReply> {
         check_length("query", &query.body, QUERY_BYTES_MAX).map_err(FanoutError::Rejected)?;
         match self.ctx.transport.call(to, &Request::Bootstrap(query.into_ping()), timeout).await {
             Ok(Response::Bootstrap(payload)) => FanoutReply::in_response(&payload).ok_or(FanoutError::OlderVersion),

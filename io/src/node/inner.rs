@@ -1,12 +1,12 @@
 //! The components of a node. Each owns its state, and refers only to components that precede it in [`NodeInner`].
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use quorate_core::bootstrap::Announcement;
 
 use super::cluster::ClusterFormation;
 use super::context::NodeContext;
-use super::disk::{LogCompactor, SpaceTracker};
+use super::disk::{LogCompactor, ScrubProgress, SpaceTracker};
 use super::fanout::Fanout;
 use super::leadership::LeaderState;
 use super::lifecycle::Lifecycle;
@@ -43,6 +43,7 @@ pub(crate) struct NodeInner {
     pub(crate) members: Arc<MemberChanges>,
     /// The host application's queries to all members.
     pub(crate) fanout: Fanout,
+    pub(crate) scrub_progress: Mutex<ScrubProgress>,
 }
 
 impl NodeInner {
@@ -81,8 +82,23 @@ impl NodeInner {
             reads: reads.clone(),
             writes: writes.clone(),
             peers: peers.clone(),
+            replacements: Mutex::default(),
         });
         let fanout = Fanout::new(&ctx);
-        Self { ctx, life, tracker, space, compaction, cluster, leaders, reads, writes, peers, members, fanout }
+        Self {
+            ctx,
+            life,
+            tracker,
+            space,
+            compaction,
+            cluster,
+            leaders,
+            reads,
+            writes,
+            peers,
+            members,
+            fanout,
+            scrub_progress: Mutex::default(),
+        }
     }
 }

@@ -262,7 +262,20 @@ impl InspectReport {
             Ok(Some(store)) => {
                 let applied = store.manifest.applied;
                 let path = store.path.display();
-                self.line("store", format_args!("{path}: {} pairs, every block is intact", store.pairs));
+                match &store.first_corruption {
+                    None => self.line("store", format_args!("{path}: {} pairs, every block is intact", store.pairs)),
+                    Some(first) => {
+                        let count = store.corrupt_values;
+                        self.corrupt(
+                            "store",
+                            format_args!("{count} of {} values; the first: {}", store.pairs, first.cause()),
+                        );
+                        self.line(
+                            "next start",
+                            "succeeds; the node repairs a value with a peer's copy when it reads it",
+                        );
+                    }
+                }
                 match applied {
                     Some(applied) => self.line("snapshot", format_args!("the store at entry {applied}")),
                     None => self.line("snapshot", "none yet: all data is in the log"),

@@ -9,6 +9,7 @@ use quorate_core::{LogId, NodeId};
 use super::{DiskLatency, Node};
 use crate::platform::Platform;
 use crate::raft::consensus::RaftProgress;
+use crate::sync::lock;
 use crate::sync::timings::Timings;
 
 /// A node's metrics, for any monitoring system. Counters and timings start at zero when the node starts. An index is 0
@@ -52,6 +53,16 @@ pub struct Metrics {
     pub store_commits: Timings,
     /// The number of snapshots installed from a leader.
     pub snapshots_installed: u64,
+    /// Values that are known to be corrupt, and have no good copy yet.
+    pub corrupt_values: u64,
+    /// Corrupt values for which a good copy was found.
+    pub values_repaired: u64,
+    /// The completed passes of the [scrubber](crate::NodeConfig::scrub_bytes_per_second).
+    pub scrub_passes: u64,
+    /// The bytes that the scrubber has verified.
+    pub scrubbed_bytes: u64,
+    /// The part of `scrubbed_bytes` that belongs to the current pass. It ends near `store_file_bytes`.
+    pub scrub_pass_bytes: u64,
     /// The other members.
     pub peers: BTreeMap<NodeId, PeerMetrics>,
 }
@@ -98,6 +109,7 @@ impl<P: Platform> Node<P> {
         let others = members.all().map(|(id, _)| id).filter(|id| *id != own);
         let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
         let applied = store.applied();
+        let scrub = *lock(&self.inner.scrub_progress);
         Metrics {
             is_learner: members.get(own).is_some() && members.voters().all(|id| id != own),
             leaders_seen: self.inner.leaders.leaders_seen(),
@@ -118,6 +130,11 @@ impl<P: Platform> Node<P> {
             applies: store.metrics().applies.timings(),
             store_commits: store.metrics().commits.timings(),
             snapshots_installed: store.metrics().installs.load(Relaxed),
+            corrupt_values: store.corrupt_values().count() as u64,
+            values_repaired: store.corrupt_values().repaired(),
+            scrub_passes: scrub.passes,
+            scrubbed_bytes: scrub.bytes,
+            scrub_pass_bytes: scrub.pass_bytes,
             peers: others.map(|id| (id, self.peer_metrics(id, &progress))).collect(),
         }
     }

@@ -298,6 +298,8 @@ impl<P: Platform> Node<P> {
         }
         members.check_joined()?;
         self.check_apply_time(ctx.config.request_timeout)?;
+        let awaits_value = ctx.store.awaited_value().is_some_and(|(_, waited)| waited > ctx.config.request_timeout);
+        fail_if(awaits_value, "a command needs a corrupt value, and no other member has supplied a good copy")?;
         let why = "the disk of this node is full, and others have written more since: free space there";
         fail_if(space.has_dropped_commands(), why)?;
         let why = "the state of this node differs from that of most others: stop it, remove it from the cluster, and \

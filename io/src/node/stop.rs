@@ -108,6 +108,7 @@ impl NodeInner {
         // A peer may also have rejected this node during the drain.
         let _ = Runtime::timeout(timeout, life.wait_for_last_ping()).await;
         life.end_tasks();
+        ctx.store.set_awaits_repairs(false);
         if let Some(server) = lock(&ctx.server).take() {
             server.shutdown();
         }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::disk::reclaim;
+use futures_util::future::join;
+
+use super::disk::{reclaim, scrub};
 use super::inner::NodeInner;
 
 impl NodeInner {
@@ -18,7 +20,9 @@ impl NodeInner {
         self.run(|node| async move { node.peers.watch_cluster_ids().await });
         self.run(|node| async move { node.compaction.compact().await });
         if self.ctx.config.storage.dir().is_some() {
-            self.run(|node| async move { reclaim(&node.ctx).await });
+            self.run(|node| async move {
+                join(reclaim(&node.ctx), scrub(&node.ctx, &node.scrub_progress)).await;
+            });
         }
         self.run(|node| async move { node.members.watch_members().await });
         self.run(|node| async move { node.members.reconcile().await });
@@ -29,7 +33,9 @@ impl NodeInner {
         if self.ctx.dir.reserve.is_some() {
             self.run(|node| async move { node.watch_full_disk().await });
         }
-        self.run(|node| async move { node.watch_storage().await });
+        self.run(|node| async move {
+            join(node.watch_storage(), node.repair_values()).await;
+        });
     }
 
     /// Runs a task until it ends or the node shuts down.

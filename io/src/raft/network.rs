@@ -39,7 +39,7 @@ use super::types::{
 };
 use crate::platform::Runtime;
 use crate::snapshot::transfer::{SendGuard, TransferProgress};
-use crate::snapshot::{ChunkReader, SnapshotData};
+use crate::snapshot::{ChunkReader, SnapshotData, corrupt_value_of};
 use crate::store::ApplyState;
 use crate::transport::{
     CallError, NotSentReason, PeerClient, PeerTarget, SnapshotStream, UnknownReason, check_response,
@@ -380,6 +380,11 @@ impl RaftClient {
         let vote = sent.inspect_err(|error| progress.abort(error)).map_err(|error| match error {
             SnapshotSendError::Rejected(failure) => Unreachable::new(&failure).into(),
             SnapshotSendError::Network(error) => self.streaming_error(&error),
+            // Consensus would stop at a storage error. Another attempt may find the value repaired, or compacted.
+            SnapshotSendError::Read(error) if corrupt_value_of(&error).is_some() => {
+                sending.abandon();
+                Unreachable::new(&error).into()
+            }
             SnapshotSendError::Read(error) => read_snapshot(error).into(),
         })?;
         progress.done();
@@ -396,7 +401,8 @@ impl RaftClient {
         loop {
             // Reading waits for the disk, and the caller's thread also sends heartbeats.
             let chunk;
-            (chunk, chunks) = job.run(move || chunks.next_chunk().map(|chunk| (chunk, chunks))).await??;
+            (chunk, chunks) = job.read(chunks, ChunkReader::next_chunk).await?;
+            let chunk = chunk?;
             sending.record_sent(chunks.trailer().bytes);
             let bytes = chunk.as_ref().map_or(0, Bytes::len);
             let part = chunk.map_or_else(|| SnapshotPart::End(chunks.trailer().encode()), SnapshotPart::Chunk);

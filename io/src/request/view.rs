@@ -154,7 +154,7 @@ impl View {
     /// # Errors
     /// Data that `query` accessed is unreadable. Its result is then discarded.
     pub fn query<T>(&self, query: impl FnOnce(&dyn StateRef) -> T) -> Result<T, ReadError> {
-        self.checked(query(&self.state))
+        self.state.query(|state| query(state)).map_err(read_error)
     }
 
     /// Like [`View::query`]; `None` if the query skips more than `removed_max` tombstones, which
@@ -165,11 +165,38 @@ impl View {
         removed_max: u64,
         query: impl FnOnce(&dyn StateRef) -> T,
     ) -> Result<Option<T>, ReadError> {
-        self.checked(self.state.query_bounded(removed_max, query))
+        self.state.query(|state| state.query_bounded(removed_max, query)).map_err(read_error)
     }
 
-    fn checked<T>(&self, found: T) -> Result<T, ReadError> {
-        self.state.check().map_err(|error| ReadError(Reason::Storage(error.to_string())))?;
-        Ok(found)
+    /// Waits until the node has repaired the [corrupt value](Reason::Corrupt) on which a read of this view has failed.
+    /// The read can then be retried.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/pairs.txt")]
+    /// let view = node.read(Consistency::Linearizable).await?;
+    /// let value = loop {
+    ///     match view.get("a") {
+    ///         Ok(value) => break value,
+    ///         Err(error) => view.wait_for_repair(error).await?,
+    ///     }
+    /// };
+    /// assert_eq!(value, None);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// `error` itself: it has another cause, no member has a good copy, or none has supplied one within 5 s.
+    pub async fn wait_for_repair(&self, error: ReadError) -> Result<(), ReadError> {
+        match &error.0 {
+            Reason::Corrupt(value) if self.state.hooks().wait_for_repair(value).await => Ok(()),
+            _ => Err(error),
+        }
     }
+}
+
+fn read_error(error: store::StoreError) -> ReadError {
+    ReadError(match error {
+        store::StoreError::CorruptValue(value) => Reason::Corrupt(value),
+        error => Reason::Storage(error.to_string()),
+    })
 }

@@ -9,19 +9,30 @@ use bytes::Bytes;
 use quorate_core::probe;
 use quorate_core::snapshot::{ChunkVerifier, ChunkWriter, Manifest, ResumePoint, Trailer};
 use quorate_core::state_keys::is_machine_key;
+use quorate_core::wire::{CorruptValue, Reason};
 use quorate_core::{Digest, Layout};
 
+use crate::request::ReadError;
 use crate::store::{
-    BaseScan, BaseView, BuiltGeneration, GenerationBuilder, MemoryBase, StoreDirectory, StoreError, StoreFault,
+    BaseScan, BaseView, BuiltGeneration, GenerationBuilder, MemoryBase, ReadHooks, StoreDirectory, StoreError,
     layout_for,
 };
 use crate::sync::lock;
+
+/// The corrupt value that has caused an error, if any.
+pub(crate) fn corrupt_value_of(error: &io::Error) -> Option<&CorruptValue> {
+    let cause = error.get_ref()?;
+    match (cause.downcast_ref(), cause.downcast_ref()) {
+        (Some(StoreError::CorruptValue(value)), _) | (_, Some(ReadError(Reason::Corrupt(value)))) => Some(value),
+        _ => None,
+    }
+}
 
 /// openraft's snapshot data: a view to send, or a received snapshot to install.
 pub struct SnapshotData(pub(crate) SnapshotSource);
 
 pub(crate) enum SnapshotSource {
-    View(BaseView, StoreFault, Digest),
+    View(BaseView, ReadHooks, Digest),
     Received(ReceivedSnapshot),
 }
 
@@ -66,7 +77,7 @@ impl SnapshotData {
     /// `Unsupported` for a received snapshot, which cannot be forwarded.
     pub fn chunks(&self) -> io::Result<ChunkReader> {
         match &self.0 {
-            SnapshotSource::View(base, fault, _) => Ok(ChunkReader::new(base.clone(), fault.clone())),
+            SnapshotSource::View(base, hooks, _) => Ok(ChunkReader::new(base.clone(), hooks.clone())),
             SnapshotSource::Received(_) => {
                 Err(io::Error::new(io::ErrorKind::Unsupported, "a received snapshot is not sent on"))
             }
@@ -78,14 +89,14 @@ impl SnapshotData {
 #[derive(Debug)]
 pub struct ChunkReader {
     pairs: BaseScan,
-    /// The store's fault: a page that is unreadable for a peer is also unreadable for this node.
-    fault: StoreFault,
+    /// What is unreadable for a peer is also unreadable for this node.
+    hooks: ReadHooks,
     writer: ChunkWriter,
 }
 
 impl ChunkReader {
-    pub(crate) fn new(base: BaseView, fault: StoreFault) -> Self {
-        Self { pairs: BaseScan::new(base, None), fault, writer: ChunkWriter::default() }
+    pub(crate) fn new(base: BaseView, hooks: ReadHooks) -> Self {
+        Self { pairs: BaseScan::new(base, None), hooks, writer: ChunkWriter::default() }
     }
 
     pub(crate) fn base(&self) -> &BaseView {
@@ -102,11 +113,13 @@ impl ChunkReader {
     /// The next encoded chunk; `None` after the last. Blocks on the disk for about 256 KiB, or for one larger value.
     ///
     /// # Errors
-    /// The store is unreadable and must no longer be used. The transfer must be aborted.
+    /// The store is unreadable. After [`StoreError::CorruptValue`] the call can be retried; after any other error the
+    /// transfer must be aborted.
     pub fn next_chunk(&mut self) -> io::Result<Option<Bytes>> {
         // The writer starts out full while a large value continues.
         while !self.writer.is_full()
-            && let Some((key, value)) = self.pairs.next_pair().inspect_err(|error| self.fault.set(error.clone()))?
+            && let Some((key, value)) =
+                self.pairs.next_pair(&self.hooks).inspect_err(|error| self.hooks.record_error(error))?
         {
             self.writer.push(&key, &value).map_err(StoreError::from)?;
         }
@@ -145,7 +158,7 @@ impl SnapshotParts {
         if self.ended {
             return Ok(None);
         }
-        let chunk = self.chunks.next_chunk().inspect_err(|_| self.ended = true)?;
+        let chunk = self.chunks.next_chunk().inspect_err(|error| self.ended = corrupt_value_of(error).is_none())?;
         Ok(Some(chunk.map(EncodedPart::Chunk).unwrap_or_else(|| {
             self.ended = true;
             EncodedPart::Trailer(self.chunks.trailer().encode())
@@ -155,7 +168,8 @@ impl SnapshotParts {
     /// The next bytes; `None` after the last. Blocks on the disk for about 256 KiB at a time.
     ///
     /// # Errors
-    /// The store is unreadable and must no longer be used. The bytes so far are incomplete, and have no trailer.
+    /// The store is unreadable. The bytes so far are incomplete, and have no trailer. If the cause is
+    /// [`StoreError::CorruptValue`], a later call continues, provided that the node has repaired the value by then.
     pub fn next_bytes(&mut self) -> io::Result<Option<Bytes>> {
         Ok(self.next()?.map(|part| match part {
             EncodedPart::Manifest(bytes) | EncodedPart::Chunk(bytes) | EncodedPart::Trailer(bytes) => bytes,

@@ -161,6 +161,11 @@ impl SnapshotSends {
 }
 
 impl SendGuard {
+    /// Prevents a resumption, which would fail on the same value. The next attempt sends the newest snapshot.
+    pub(crate) fn abandon(&self) {
+        lock(&self.all.snapshots).retain(|sent| sent.number != self.number);
+    }
+
     /// The receiver has responded, and may keep what it receives.
     pub(crate) fn mark_reached(&self) {
         let mut all = lock(&self.all.snapshots);

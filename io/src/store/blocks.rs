@@ -166,6 +166,8 @@ pub(super) struct BlockFile {
     spills: AtomicBool,
     /// The first corruption that was detected.
     corruption: OnceLock<String>,
+    /// See [`BlockFile::is_suspect`].
+    is_suspect: AtomicBool,
     pub(super) pacer: Pacer,
 }
 
@@ -218,6 +220,7 @@ impl BlockFile {
             write_state: AtomicU8::new(CLOSED),
             spills: AtomicBool::new(false),
             corruption: OnceLock::new(),
+            is_suspect: AtomicBool::new(false),
             pacer: Pacer::default(),
         }
     }
@@ -273,6 +276,44 @@ impl BlockFile {
     /// The first corruption that was detected. After it, redb returns only a generic error.
     pub(super) fn corruption(&self) -> Option<&str> {
         self.corruption.get().map(String::as_str)
+    }
+
+    /// Whether [`scrub`](Self::scrub) has found a mismatch. Only redb knows whether that block is in use, or was torn
+    /// by a crash after it was freed. A rewrite settles it: it reads the blocks in use, and abandons this file.
+    pub(super) fn is_suspect(&self) -> bool {
+        self.is_suspect.load(Ordering::Relaxed)
+    }
+
+    /// Compares a group's blocks and checksums on the disk with the checksums in memory. Returns the bytes that it has
+    /// read; `None` after the last group. No write may be in progress.
+    pub(super) fn scrub(&self, group: u64) -> Option<u64> {
+        let sums = {
+            let state = lock(&self.state);
+            let sums = state.sums.chunks(GROUP_BLOCKS as usize).nth(group as usize)?;
+            // A full disk has interrupted the writes of a spill.
+            let written = sums.iter().rposition(|sum| *sum != 0).filter(|_| state.spill.is_empty());
+            sums[..written.map_or(0, |last| last + 1)].to_vec()
+        };
+        let check = |read: &[u8]| {
+            let (stored_sums, blocks) = read.split_at(BLOCK_BYTES.min(read.len()));
+            for (at, sum) in sums.iter().enumerate().filter(|(_, sum)| **sum != 0) {
+                let block = group * GROUP_BLOCKS + 1 + at as u64;
+                if stored_sums.as_chunks().0.get(at) != Some(&sum.to_le_bytes()) {
+                    return Err(corrupt(block, "its stored checksum is wrong"));
+                }
+                self.check_blocks(block, blocks.get(at * BLOCK_BYTES..).unwrap_or_default(), &[*sum])?;
+            }
+            Ok(())
+        };
+        let mut bytes = vec![0; (1 + sums.len()) * BLOCK_BYTES];
+        self.file.drop_cached(group_at(group), bytes.len() as u64);
+        if let Err(error) = read_checked(&*self.file, group_at(group), &mut bytes, check)
+            && !self.is_suspect.swap(true, Ordering::Relaxed)
+        {
+            probe!("scrubber: a block of the index does not match");
+            tracing::warn!(%error, "the index is rewritten: a block is corrupt, or was unused and torn by a crash");
+        }
+        Some(bytes.len() as u64)
     }
 
     /// The end offset of the last written block. The file grows only by writes, so it is shorter than redb assumes.

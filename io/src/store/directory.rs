@@ -149,6 +149,22 @@ pub(crate) fn remove_others(disk: &DynDisk, store_dir: &StoreDirectory, keep: u6
     Ok(())
 }
 
+/// Removes the value files of a rebuild that a crash has interrupted. If `CURRENT` is corrupt, they are not known.
+pub(crate) fn remove_unfinished(disk: &DynDisk, store_dir: &StoreDirectory) -> Result<()> {
+    let names = store_dir.list(disk)?;
+    let Ok(Some(current)) = store_dir.read_current(disk, &names) else { return Ok(()) };
+    for name in names.iter().filter(|name| creator_of(name).is_some_and(|generation| generation > current)) {
+        remove_if_exists(disk, &store_dir.dir.join(name))?;
+    }
+    Ok(())
+}
+
+/// Removes the corruption marker of the current generation, so that it opens again.
+pub(crate) fn remove_marker(disk: &DynDisk, store_dir: &StoreDirectory) -> Result<()> {
+    let Some(current) = store_dir.read_current(disk, &store_dir.list(disk)?)? else { return Ok(()) };
+    remove_if_exists(disk, &store_dir.dir.join(marker_name(current)))
+}
+
 pub(super) fn decode_error(path: &Path, error: StoreFileError) -> StoreError {
     match error {
         StoreFileError::UnknownVersion(version) => {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use quorate_core::disk::is_full;
 use quorate_core::snapshot::SnapshotError;
 use quorate_core::store_file::FORMAT_VERSION;
+use quorate_core::wire::CorruptValue;
 use quorate_core::{LogId, newer_format, store_index};
 
 use crate::disk::jobs::JobsStopped;
@@ -14,7 +15,7 @@ use crate::disk::jobs::JobsStopped;
 /// A result whose error is a [`StoreError`] by default.
 pub(crate) type Result<T, E = StoreError> = std::result::Result<T, E>;
 
-/// Why the state machine store cannot continue. The same process should not retry any of these.
+/// Why the state machine store cannot continue. The same process should retry only [`StoreError::CorruptValue`].
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
@@ -75,7 +76,13 @@ pub enum StoreError {
     /// A worker thread panicked, for example because an assertion failed.
     #[error("internal error: {0}. Acknowledged writes are in the log: start this node again, and report this as a bug")]
     Internal(String),
+    /// One value is corrupt. The store remains usable, and the node repairs the value with a peer's copy.
+    #[error("{0} ({cause})", cause = .0.cause)]
+    CorruptValue(Box<CorruptValue>),
 }
+
+/// The errno of a bad sector, and of a checksum mismatch on btrfs and ZFS.
+const EIO: i32 = 5;
 
 /// The newest supported format below `version`. Only the index has a second format version.
 fn newest_before(version: u64) -> u16 {
@@ -98,6 +105,15 @@ impl StoreError {
     /// Whether the disk is full.
     pub(crate) fn is_full(&self) -> bool {
         matches!(self, Self::Io { source, .. } if is_full(source))
+    }
+
+    /// Whether this error of a read concerns only the bytes that were read.
+    pub(super) fn is_bad_data(&self) -> bool {
+        match self {
+            Self::Damaged { .. } => true,
+            Self::Io { source, .. } => source.raw_os_error() == Some(EIO),
+            _ => false,
+        }
     }
 
     pub(crate) fn corrupt(file: &Path, what: impl Into<String>) -> Self {
@@ -125,9 +141,10 @@ impl From<StoreError> for io::Error {
     fn from(error: StoreError) -> Self {
         let kind = match &error {
             StoreError::Io { source, .. } => source.kind(),
-            StoreError::Damaged { .. } | StoreError::UnknownVersion { .. } | StoreError::Snapshot(_) => {
-                io::ErrorKind::InvalidData
-            }
+            StoreError::Damaged { .. }
+            | StoreError::CorruptValue(_)
+            | StoreError::UnknownVersion { .. }
+            | StoreError::Snapshot(_) => io::ErrorKind::InvalidData,
             StoreError::Refused(_) => io::ErrorKind::InvalidInput,
             StoreError::Stopped => io::ErrorKind::Interrupted,
             StoreError::Machine { .. } | StoreError::OldProgram { .. } | StoreError::Internal(_) => {

@@ -4,8 +4,11 @@
 //! and the live tails of its *victims*: files that are at least half garbage. It starts when it would free half as much
 //! as is in use, which bounds write amplification and keeps the value files below about 2.5 times their live bytes. If
 //! the volume has less free space than is in use, it starts earlier, while it still fits.
+//!
+//! A file with [patches](super::patches) is always a victim, and starts a rewrite at once. So does an
+//! index in which the scrubber has found a bad block.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use quorate_core::probe;
 use quorate_core::store_index::FileId;
@@ -29,6 +32,12 @@ fn is_short(used: &UsedFile, thresholds: &Thresholds) -> bool {
 }
 
 fn is_victim(used: &UsedFile, thresholds: &Thresholds, mode: GcMode) -> bool {
+    if !used.file.patches.is_empty() {
+        return true;
+    }
+    if mode == GcMode::Economical && used.file.patches.has_outlived_rewrite() {
+        return false;
+    }
     if is_short(used, thresholds) {
         return true;
     }
@@ -42,6 +51,9 @@ fn is_victim(used: &UsedFile, thresholds: &Thresholds, mode: GcMode) -> bool {
 /// Whether a rewrite should start. `may_convert` says whether all members can read format 2.
 pub(super) fn is_due(view: &IndexView, thresholds: &Thresholds, may_convert: bool) -> bool {
     let Some(summary) = &view.summary else { return may_convert };
+    if view.file.backing.blocks.is_suspect() || view.files().any(|used| !used.file.patches.is_empty()) {
+        return true;
+    }
     if view.is_fresh {
         return false;
     }
@@ -54,15 +66,17 @@ pub(super) fn is_due(view: &IndexView, thresholds: &Thresholds, may_convert: boo
         return true;
     }
     probe!("rewrite: garbage is below garbage_bytes_min", (1..thresholds.garbage_bytes_min).contains(&garbage));
-    STORE_GC.short_files_max.is_reached_by(view.files().filter(|used| is_short(used, thresholds)).count())
+    let can_be_merged = |used: &&UsedFile| is_short(used, thresholds) && !used.file.patches.has_outlived_rewrite();
+    STORE_GC.short_files_max.is_reached_by(view.files().filter(can_be_merged).count())
 }
 
 /// The plan for one rewrite.
 #[derive(Debug)]
 pub(super) struct GcPlan {
     pub(super) mode: GcMode,
-    /// The tails in these files are copied. The new generation shares all other files with the old one.
-    pub(super) victims: BTreeSet<FileId>,
+    /// The tails in these files are copied. The new generation shares all other files with the old one. Each has the
+    /// number of patches that were added before the rewrite.
+    pub(super) victims: BTreeMap<FileId, u64>,
     /// Whether there is space for all victims. If not, the emptiest files go first and free space for another rewrite.
     pub(super) is_complete: bool,
     /// How much the rewrite may write.
@@ -80,8 +94,11 @@ impl GcPlan {
         let selected = victims.len();
         victims.retain(|used| left.checked_sub(used.live_bytes).inspect(|rest| left = *rest).is_some());
         let is_complete = victims.len() == selected;
-        let gains = victims.iter().any(|used| !is_short(used, thresholds));
-        let victims = victims.into_iter().map(|used| used.file.id()).collect();
+        let gains = victims.iter().any(|used| {
+            let frees_space = !is_short(used, thresholds) && !used.file.patches.has_outlived_rewrite();
+            frees_space || !used.file.patches.is_empty()
+        });
+        let victims = victims.into_iter().map(|used| (used.file.id(), used.file.patches.added())).collect();
         (is_complete || gains).then_some(Self { mode, victims, is_complete, budget_bytes })
     }
 }

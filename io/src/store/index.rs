@@ -15,6 +15,7 @@ use quorate_core::store_index::{self, FileId, FileUsage, StoredRow};
 use super::counts::{KeySource, RowCounts};
 use super::redb::{COUNTS, IndexFile, META, RedbResultExt, STATE, StoreFile};
 use super::tail::{ReadHooks, StoreTail};
+use super::tail_origin::TailOrigin;
 use super::values::{ValueFile, ValuePointer};
 use super::{Result, StoreError};
 
@@ -49,8 +50,16 @@ impl IndexRow {
         }
     }
 
-    pub(super) fn into_value(self, hooks: &ReadHooks) -> Value {
-        Value::from_parts(self.head, self.tail.map(|tail| StoreTail::in_file(tail, hooks)))
+    /// As [`read`](Self::read), and reports a corrupt value for repair.
+    pub(super) fn read_reporting(&self, key: &[u8], hooks: &ReadHooks) -> Result<Bytes> {
+        let Some(tail) = &self.tail else { return Ok(self.head.clone()) };
+        let tail = hooks.read_tail(tail, || TailOrigin::new(key, &self.head))?;
+        Ok(if self.head.is_empty() { tail } else { [&self.head[..], &tail].concat().into() })
+    }
+
+    pub(super) fn into_value(self, key: &[u8], hooks: &ReadHooks) -> Value {
+        let tail = self.tail.map(|tail| StoreTail::in_file(tail, TailOrigin::new(key, &self.head), hooks));
+        Value::from_parts(self.head, tail)
     }
 }
 
@@ -171,6 +180,11 @@ impl IndexView {
 
     pub(super) fn files(&self) -> impl Iterator<Item = &UsedFile> {
         self.summary.iter().flat_map(|summary| summary.files.values())
+    }
+
+    /// The size of the good copies of corrupt tails, which are in memory.
+    pub(crate) fn patch_bytes(&self) -> u64 {
+        self.files().map(|used| used.file.patches.bytes()).sum()
     }
 
     pub(super) fn refers_to(&self, file: FileId) -> bool {

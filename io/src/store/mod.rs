@@ -29,6 +29,7 @@
 //!   `cached_rows`, `read_cache`.
 //! - Files: `directory`, `open`, `removal`, `values`; the index: `blocks`, `redb`, `index`, `counts`.
 //! - Commits, installs and rewrites: `writer`, `transaction`, `builder`, `rewrite`; their scheduling: `pacer`, `gc`.
+//! - Corrupt values: `read_scope`, `tail_origin`, `scrub`, `corrupt_values`, `patches`; for a peer: `copy_search`.
 //!
 //! # Guarantees under disk faults
 //!
@@ -45,13 +46,15 @@
 //! Switching to a snapshot and marking corruption use the reserve.
 //!
 //! *Bit rot, lost and misdirected writes* of any single block are detected on read: see `blocks` and `values`. Corrupt
-//! data is never served or applied to: the read fails, the failure is recorded, and every reader calls
-//! [`StoreView::check`] before using its results. One valid header copy suffices; an invalid one is rewritten.
+//! data is never served or applied to: the read fails, and
+//! [`StoreView::query`] discards the reader's results. One valid header copy suffices; an invalid one is rewritten.
 //! Corruption in blocks that no commit references is harmless. *Not* detected here: a disk that lies about syncs and
 //! then loses several writes, reverting to an earlier commit. If the log was purged meanwhile, opening the log detects
 //! the gap.
 //!
-//! *A corrupt store* is rebuilt under the same identity, because the log and the vote are intact in other files.
+//! *A corrupt value* fails only its readers, until the node has a peer's copy (`crate::node::repair`).
+//!
+//! *A corrupt index* is rebuilt under the same identity, because the log and the vote are intact in other files.
 //! Corruption found at run time is marked durably, and the node exits with code 6. The next start checks again and
 //! rebuilds the store before consensus starts: from the log if nothing was purged, otherwise from a peer's snapshot
 //! (`crate::node::start::rebuild`). A crash during the rebuild restarts it. A store is discarded only if a second read,
@@ -64,6 +67,8 @@ mod bloom;
 mod bounds;
 mod builder;
 mod cached_rows;
+mod copy_search;
+mod corrupt_values;
 mod counts;
 pub(crate) mod directory;
 mod error;
@@ -77,13 +82,17 @@ mod memtable;
 pub(crate) mod open;
 mod overlay;
 mod pacer;
+mod patches;
 mod read_cache;
+mod read_scope;
 mod redb;
 mod removal;
 mod rewrite;
 mod scan;
+mod scrub;
 mod system_state;
 mod tail;
+mod tail_origin;
 #[cfg(test)]
 mod tests;
 mod thresholds;
@@ -95,6 +104,7 @@ mod writer;
 pub(crate) use base::{ApplyState, BaseView};
 pub(crate) use batch::ApplyBatch;
 pub(crate) use builder::{BuiltGeneration, GenerationBuilder, layout_for};
+pub(crate) use corrupt_values::{CorruptValues, RepairTask};
 pub use directory::{StoreDirectory, store_name};
 pub(crate) use error::Result;
 pub use error::StoreError;
@@ -103,6 +113,7 @@ pub(crate) use layer::MemLayer;
 pub(crate) use layers::{FrozenLayer, Layers};
 pub(crate) use memory::MemoryBase;
 pub(crate) use pacer::PacerSchedule;
+pub use read_scope::has_read_failed;
 pub(crate) use scan::BaseScan;
 pub(crate) use tail::ReadHooks;
 pub use thresholds::Thresholds;

@@ -85,6 +85,9 @@ pub(crate) struct StoreInspection {
     pub(crate) path: PathBuf,
     pub(crate) manifest: Manifest,
     pub(crate) pairs: u64,
+    /// How many rows have a corrupt value, and the error of the first.
+    pub(crate) corrupt_values: u64,
+    pub(crate) first_corruption: Option<StoreError>,
 }
 
 /// Verifies every live block and value of the store in `dir`; `None` if there is no store. Read-only: redb's writes
@@ -106,19 +109,33 @@ pub(crate) fn inspect(disk: &DynDisk, dir: &Path) -> Result<Option<StoreInspecti
     check(disk, dir, generation).map(Some)
 }
 
+/// How much of a store is readable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StoreCondition {
+    Intact,
+    /// The index is intact, so a node can run with this store.
+    CorruptValues,
+    Corrupt,
+}
+
 /// Rereads all live data from the disk after [`open`] reported corruption. If it is intact, removes the corruption
 /// marker, so that the next open succeeds.
-pub(crate) fn is_intact(disk: &DynDisk, store_dir: &StoreDirectory) -> Result<bool> {
+pub(crate) fn recheck(disk: &DynDisk, store_dir: &StoreDirectory) -> Result<StoreCondition> {
     let names = store_dir.list(disk)?;
-    let Ok(Some(generation)) = store_dir.read_current(disk, &names) else { return Ok(false) };
+    let Ok(Some(generation)) = store_dir.read_current(disk, &names) else { return Ok(StoreCondition::Corrupt) };
     let mut files = names.iter().filter(|name| **name == store_name(generation) || FileId::parse(name).is_some());
     // An unreadable file counts as corrupt.
-    if files.any(|name| drop_cached(disk, &store_dir.dir.join(name)).is_err())
-        || check(disk, &store_dir.dir, generation).is_err()
-    {
-        return Ok(false);
+    if files.any(|name| drop_cached(disk, &store_dir.dir.join(name)).is_err()) {
+        return Ok(StoreCondition::Corrupt);
     }
-    remove_if_exists(disk, &store_dir.dir.join(marker_name(generation))).map(|()| true)
+    match check(disk, &store_dir.dir, generation) {
+        Err(_) => Ok(StoreCondition::Corrupt),
+        Ok(found) if found.corrupt_values > 0 => Ok(StoreCondition::CorruptValues),
+        Ok(_) => {
+            remove_if_exists(disk, &store_dir.dir.join(marker_name(generation)))?;
+            Ok(StoreCondition::Intact)
+        }
+    }
 }
 
 fn check(disk: &DynDisk, dir: &Path, generation: u64) -> Result<StoreInspection> {
@@ -133,11 +150,24 @@ fn check(disk: &DynDisk, dir: &Path, generation: u64) -> Result<StoreInspection>
     let file = Arc::new(IndexFile::read_only(backing, generation, database));
     let view = IndexView::load(file, |id| ValueFile::open(disk, dir, id))?;
     view.verify()?;
-    let mut pairs = 0;
+    let mut found = StoreInspection {
+        path,
+        manifest: view.manifest().clone(),
+        pairs: 0,
+        corrupt_values: 0,
+        first_corruption: None,
+    };
     for pair in view.rows(Unbounded, Unbounded)? {
         let (key, row) = pair?;
-        row.read()?;
-        pairs += u64::from(is_machine_key(&key));
+        match row.read() {
+            Ok(_) => {}
+            Err(error) if error.is_bad_data() => {
+                found.corrupt_values += 1;
+                found.first_corruption.get_or_insert(error);
+            }
+            Err(error) => return Err(error),
+        }
+        found.pairs += u64::from(is_machine_key(&key));
     }
-    Ok(StoreInspection { path, manifest: view.manifest().clone(), pairs })
+    Ok(found)
 }

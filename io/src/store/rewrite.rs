@@ -7,6 +7,8 @@
 //!
 //! Several rows may share a tail. The index does not say which, so a rewrite remembers where it has copied the longest
 //! tails.
+//!
+//! A corrupt tail without a good copy stays where it is, and keeps its file.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -19,6 +21,8 @@ use super::builder::GenerationBuilder;
 use super::gc::GcPlan;
 use super::index::{IndexRow, IndexView};
 use super::layer::{MemLayer, ROW_BYTES};
+use super::tail::ReadHooks;
+use super::tail_origin::TailOrigin;
 use super::values::ValuePointer;
 use super::{Result, StoreError};
 use crate::platform::DynDisk;
@@ -57,11 +61,12 @@ pub(super) struct Rewrite {
     added_bytes: u64,
     /// The copies of the longest tails that were moved out of victims.
     moved: BTreeMap<TailId, ValuePointer>,
+    hooks: ReadHooks,
 }
 
 impl Rewrite {
-    pub(super) fn new(copy: GenerationBuilder, plan: GcPlan, step_bytes: u64) -> Self {
-        Self { copy, plan, has_replayed: false, last: None, step_bytes, added_bytes: 0, moved: BTreeMap::new() }
+    pub(super) fn new(copy: GenerationBuilder, plan: GcPlan, step_bytes: u64, hooks: ReadHooks) -> Self {
+        Self { copy, plan, has_replayed: false, last: None, step_bytes, added_bytes: 0, moved: BTreeMap::new(), hooks }
     }
 
     /// Copies the next rows of the newest commit. Returns whether the copy is complete.
@@ -124,23 +129,36 @@ impl Rewrite {
             }
         }
         ValuePointer::prefetch_all(rows.iter().filter_map(|(_, row)| self.tail_in_victim(row.as_ref()?)));
-        for row in rows.iter_mut().filter_map(|(_, row)| row.as_mut()) {
-            if let Some(tail) = self.tail_in_victim(row) {
-                row.tail = Some(self.move_tail(disk, tail)?);
+        for (key, row) in &mut rows {
+            if let Some(row) = row
+                && let Some(tail) = self.tail_in_victim(row)
+            {
+                row.tail = Some(self.move_tail(disk, tail, || TailOrigin::new(key, &row.head))?);
             }
         }
         probe!("rewrite: the last rows fit into step_bytes", (1..self.step_bytes).contains(&bytes));
         Ok((rows, bytes < self.step_bytes))
     }
 
-    /// Returns the copy of a tail.
-    fn move_tail(&mut self, disk: &DynDisk, tail: &ValuePointer) -> Result<ValuePointer, RewriteError> {
+    /// Returns the copy of a tail, or the tail itself if it is corrupt.
+    fn move_tail(
+        &mut self,
+        disk: &DynDisk,
+        tail: &ValuePointer,
+        origin: impl FnOnce() -> TailOrigin,
+    ) -> Result<ValuePointer, RewriteError> {
         let id = TailId { len: tail.extent.len, file: tail.extent.file, offset: tail.extent.offset };
         if let Some(copy) = self.moved.get(&id) {
             probe!("rewrite: a row shares a moved tail");
             return Ok(copy.clone());
         }
-        let bytes = tail.read().map_err(RewriteError::Source)?;
+        let bytes = match self.hooks.read_tail(tail, origin) {
+            Err(StoreError::CorruptValue(_)) => {
+                probe!("rewrite: a corrupt tail stays in its file");
+                return Ok(tail.clone());
+            }
+            read => read.map_err(RewriteError::Source)?,
+        };
         let copy = self.copy.append_tail(disk, &bytes, tail.extent.crc).map_err(RewriteError::Copy)?;
         self.moved.insert(id, copy.clone());
         if STORE_GC.moved_tails_max.is_exceeded_by(self.moved.len()) {
@@ -150,6 +168,6 @@ impl Rewrite {
     }
 
     fn tail_in_victim<'a>(&self, row: &'a IndexRow) -> Option<&'a ValuePointer> {
-        row.tail.as_ref().filter(|tail| self.plan.victims.contains(&tail.extent.file))
+        row.tail.as_ref().filter(|tail| self.plan.victims.contains_key(&tail.extent.file))
     }
 }

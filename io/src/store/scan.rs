@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::Result;
 use super::base::BaseView;
 use super::index::IndexRow;
+use super::tail::ReadHooks;
 use super::values::ValuePointer;
 use crate::tuning::storage::STORE_FILES;
 
@@ -31,12 +32,15 @@ impl BaseScan {
         &self.base
     }
 
-    pub(crate) fn next_pair(&mut self) -> Result<Option<(Bytes, Bytes)>> {
+    /// After [`StoreError::CorruptValue`](super::StoreError::CorruptValue), the next call retries that pair.
+    pub(crate) fn next_pair(&mut self, hooks: &ReadHooks) -> Result<Option<(Bytes, Bytes)>> {
         if self.current.is_empty() {
             self.current = if self.next.is_empty() { self.prefetch()? } else { std::mem::take(&mut self.next) };
             self.next = self.prefetch()?;
         }
-        self.current.pop_front().map(|(key, row)| Ok((key, row.read()?))).transpose()
+        let Some((key, row)) = self.current.front() else { return Ok(None) };
+        let value = row.read_reporting(key, hooks)?;
+        Ok(self.current.pop_front().map(|(key, _)| (key, value)))
     }
 
     fn prefetch(&mut self) -> Result<VecDeque<(Bytes, IndexRow)>> {

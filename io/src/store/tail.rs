@@ -2,23 +2,52 @@
 
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::probe;
+use quorate_core::state_keys::stored;
 use quorate_core::store_index::Extent;
+use quorate_core::wire::CorruptValue;
 use quorate_core::{Layout, Value, ValueTail};
 
-use super::Result;
-use super::StoreFault;
+use super::corrupt_values::CorruptValues;
+use super::tail_origin::TailOrigin;
 use super::thresholds::Thresholds;
 use super::values::ValuePointer;
-use crate::platform::RowMeter;
+use super::{Result, StoreError, StoreFault};
+use crate::platform::{AsyncRuntime, RowMeter, Runtime};
+
+/// How long a request waits for the repair of a value: the default request timeout.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Where readers report failures and metered work.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReadHooks {
     pub(crate) fault: StoreFault,
+    pub(crate) corrupt_values: CorruptValues,
     pub(crate) meter: Option<RowMeter>,
+}
+
+impl ReadHooks {
+    /// Reads a tail. A corrupt one is reported for repair, with the row that `origin` returns.
+    pub(super) fn read_tail(&self, tail: &ValuePointer, origin: impl FnOnce() -> TailOrigin) -> Result<Bytes> {
+        tail.read().map_err(|error| {
+            if error.is_bad_data() { self.corrupt_values.report(tail, &origin(), error) } else { error }
+        })
+    }
+
+    /// Records the error of a read. Only a corrupt value leaves the store usable.
+    pub(crate) fn record_error(&self, error: &StoreError) {
+        if !matches!(error, StoreError::CorruptValue(_)) {
+            self.fault.set(error.clone());
+        }
+    }
+
+    /// Returns whether a read of the value is worth a retry.
+    pub(crate) async fn wait_for_repair(&self, value: &CorruptValue) -> bool {
+        Runtime::timeout(REPAIR_TIMEOUT, self.corrupt_values.wait_for_repair(value)).await.unwrap_or(false)
+    }
 }
 
 /// Splits the tail off a value if it is long enough. `key` is the state machine's key; system rows have none, and are
@@ -42,17 +71,20 @@ pub(super) struct StoreTail {
     /// Set by the first commit that stores the tail, so that later commits reference the same bytes.
     stored: OnceLock<ValuePointer>,
     crc: u32,
+    /// Empty if the bytes are in memory.
+    origin: TailOrigin,
     hooks: ReadHooks,
 }
 
 impl StoreTail {
     pub(super) fn in_memory(bytes: Bytes, hooks: &ReadHooks) -> Arc<dyn ValueTail> {
         let crc = crc32c::crc32c(&bytes);
-        Arc::new(Self { memory: Some(bytes), stored: OnceLock::new(), crc, hooks: hooks.clone() })
+        let origin = TailOrigin::default();
+        Arc::new(Self { memory: Some(bytes), stored: OnceLock::new(), crc, origin, hooks: hooks.clone() })
     }
 
-    pub(super) fn in_file(stored: ValuePointer, hooks: &ReadHooks) -> Arc<dyn ValueTail> {
-        Arc::new(Self { memory: None, crc: stored.extent.crc, stored: stored.into(), hooks: hooks.clone() })
+    pub(super) fn in_file(stored: ValuePointer, origin: TailOrigin, hooks: &ReadHooks) -> Arc<dyn ValueTail> {
+        Arc::new(Self { memory: None, crc: stored.extent.crc, stored: stored.into(), origin, hooks: hooks.clone() })
     }
 
     /// The tail of a value, if a store created it.
@@ -79,7 +111,7 @@ impl StoreTail {
 
     pub(super) fn bytes(&self) -> Result<Bytes> {
         match (&self.memory, self.stored.get()) {
-            (None, Some(stored)) => stored.read(),
+            (None, Some(stored)) => self.hooks.read_tail(stored, || self.origin.clone()),
             (memory, _) => Ok(memory.clone().unwrap_or_default()),
         }
     }
@@ -102,13 +134,18 @@ impl ValueTail for StoreTail {
         self.stored.get().filter(|_| self.memory.is_none()).map(|stored| stored.extent)
     }
 
-    fn in_same_file(&self, extent: Extent) -> Option<Arc<dyn ValueTail>> {
-        let stored = self.stored.get().filter(|stored| stored.extent.file == extent.file)?;
-        Some(Self::in_file(ValuePointer { file: stored.file.clone(), extent }, &self.hooks))
+    fn in_same_file(&self, extent: Extent, key: &[u8], head: &[u8]) -> Option<Arc<dyn ValueTail>> {
+        let own = self.stored.get().filter(|own| own.extent.file == extent.file)?;
+        let origin = TailOrigin::new(&stored(key), head);
+        Some(Self::in_file(ValuePointer { file: own.file.clone(), extent }, origin, &self.hooks))
     }
 
     fn read(&self) -> Option<Bytes> {
-        let bytes = self.bytes().map_err(|error| self.hooks.fault.set(error)).ok();
+        let bytes = self.bytes().map_err(|error| match error {
+            StoreError::CorruptValue(value) => self.hooks.corrupt_values.fail_scope(value.extent),
+            error => self.hooks.fault.set(error),
+        });
+        let bytes = bytes.ok();
         match self.hooks.meter {
             Some(meter) => meter(None, bytes),
             None => bytes,

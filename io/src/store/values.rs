@@ -17,6 +17,7 @@ use quorate_core::store_file::BLOCK_BYTES;
 use quorate_core::store_index::{Extent, FileId};
 
 use super::directory::{StoreDirectory, remove_if_exists};
+use super::patches::Patches;
 use super::removal::FileRemover;
 use super::{Result, StoreError};
 use crate::disk::reread::read_checked;
@@ -40,6 +41,7 @@ pub(crate) struct ValueFile {
     /// No durable row references the file.
     obsolete: AtomicBool,
     remove: Option<RemoveFn>,
+    pub(super) patches: Patches,
 }
 
 impl ValueFile {
@@ -65,7 +67,8 @@ impl ValueFile {
     }
 
     fn new(id: FileId, path: PathBuf, file: Box<dyn File>, len: u64) -> Self {
-        Self { id, path, file: Some(file), len: len.into(), obsolete: AtomicBool::new(false), remove: None }
+        let obsolete = AtomicBool::new(false);
+        Self { id, path, file: Some(file), len: len.into(), obsolete, remove: None, patches: Patches::default() }
     }
 
     /// Delegates the file's removal to the directory's worker.
@@ -140,8 +143,17 @@ pub(crate) struct ValuePointer {
 }
 
 impl ValuePointer {
+    /// Reads the tail, or else its good copy.
     pub(super) fn read(&self) -> Result<Bytes> {
-        self.file.read(self.extent)
+        self.file.read(self.extent).or_else(|error| self.file.patches.get(self.extent.offset).ok_or(error))
+    }
+
+    /// Makes the next read of the tail go to the disk.
+    pub(super) fn drop_cached(&self) {
+        // The kernel evicts only whole pages.
+        let start = u64::from(self.extent.offset) / BLOCK_BYTES as u64 * BLOCK_BYTES as u64;
+        let end = (u64::from(self.extent.offset) + u64::from(self.extent.len)).next_multiple_of(BLOCK_BYTES as u64);
+        self.file.file().drop_cached(start, end - start);
     }
 
     pub(super) fn prefetch(&self) -> bool {

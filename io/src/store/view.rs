@@ -17,6 +17,7 @@ use super::cached_rows::{CacheSlot, CachedRows};
 use super::layer::{MemLayer, WriteSet};
 use super::memtable::RowValue;
 use super::overlay::{ScanKey, overlay};
+use super::read_scope::ReadScope;
 use super::system_state::SystemState;
 use super::tail::ReadHooks;
 use super::thresholds::Thresholds;
@@ -35,8 +36,8 @@ pub(crate) struct StoreSetup {
 
 /// The state after some entry: immutable, cheap to clone, and readable as long as it is held.
 ///
-/// [`StateRef`] cannot return errors. A failed read returns nothing, ends its range, and is recorded: call
-/// [`StoreView::check`] before using the results.
+/// [`StateRef`] cannot return errors. A failed read returns nothing, ends its range, and is recorded: read within
+/// [`StoreView::query`], which discards the results then.
 #[derive(Clone, Debug)]
 pub struct StoreView(pub(super) Arc<ViewState>);
 
@@ -92,7 +93,7 @@ impl StoreView {
             return change.map(RowValue::to_value);
         }
         let row = self.base.row(key).map_err(|error| self.record_fault(error)).ok()??;
-        Some(row.into_value(&self.setup.hooks))
+        Some(row.into_value(key, &self.setup.hooks))
     }
 
     /// Runs a query; `None` if it scans more than `removed_max` tombstones, which stay in the layers until a commit.
@@ -102,12 +103,34 @@ impl StoreView {
         bounded.left.get().map(|_| found)
     }
 
-    /// Checks that no read from this store has failed.
+    /// Runs `read`, and returns its result unless one of its reads has failed.
     ///
     /// # Errors
-    /// The store's first failure.
-    pub fn check(&self) -> Result<()> {
+    /// The store's first failure, or else the first corrupt value that `read` has met.
+    pub fn query<T>(&self, read: impl FnOnce(&Self) -> T) -> Result<T> {
+        let _scope = self.begin_reads();
+        let found = read(self);
+        self.check().map(|()| found)
+    }
+
+    /// Begins the reads of this thread that [`check`](Self::check) covers.
+    pub(crate) fn begin_reads(&self) -> ReadScope {
+        self.setup.hooks.corrupt_values.begin_scope()
+    }
+
+    /// Checks that the store has not failed, and that no read since [`begin_reads`](Self::begin_reads) has met a
+    /// corrupt value.
+    pub(crate) fn check(&self) -> Result<()> {
+        self.check_store()?;
+        self.setup.hooks.corrupt_values.check_scope()
+    }
+
+    pub(super) fn check_store(&self) -> Result<()> {
         self.setup.hooks.fault.get().map_or(Ok(()), |error| Err(error.clone()))
+    }
+
+    pub(crate) fn hooks(&self) -> &ReadHooks {
+        &self.setup.hooks
     }
 
     /// A hash of all pairs and the system state, independent of their placement, for comparing replicas.
@@ -115,6 +138,7 @@ impl StoreView {
     /// # Errors
     /// A pair could not be read.
     pub fn state_hash(&self) -> Result<u64> {
+        let _scope = self.begin_reads();
         let mut hash = 0xcbf2_9ce4_8422_2325_u64;
         let mut add = |bytes: &[u8]| {
             for byte in (bytes.len() as u64).to_le_bytes().iter().chain(bytes) {
@@ -212,10 +236,11 @@ impl StoreView {
         let to = stored_bound(to);
         let range: KeyBounds<'_> = (from.as_ref().map(AsRef::as_ref), to.as_ref().map(AsRef::as_ref));
         let changes = changes.range::<[u8], _>(range).map(|(key, row)| Ok((ScanKey::Borrowed(key), row.value.clone())));
-        let base = self
-            .base
-            .rows(range.0, range.1)
-            .map(|pair| pair.map(|(key, row)| (ScanKey::Owned(key), Some(row.into_value(&self.setup.hooks)))));
+        let base = self.base.rows(range.0, range.1).map(|pair| {
+            let (key, row) = pair?;
+            let value = row.into_value(&key, &self.setup.hooks);
+            Ok((ScanKey::Owned(key), Some(value)))
+        });
         let changes = direction.of(changes);
         let base = direction.of(base);
         let active = self.active.scan(range, direction);

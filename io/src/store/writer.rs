@@ -1,5 +1,6 @@
 //! All changes to a store on disk: commits, installs and rewrites. They run serially as jobs of the store's worker.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -21,7 +22,7 @@ use super::layers::FrozenLayer;
 use super::memtable::RowValue;
 use super::pacer::PacerSchedule;
 use super::rewrite::{Rewrite, RewriteError};
-use super::tail::split_tail;
+use super::tail::{ReadHooks, StoreTail, split_tail};
 use super::transaction::IndexTxn;
 use super::values::{ValueAppender, ValueFile, ValuePointer};
 use super::{Result, StoreError};
@@ -62,6 +63,15 @@ pub(crate) enum RewriteResult {
     Abandoned(StoreError),
 }
 
+/// A copy that can replace the current generation.
+struct FinishedRewrite {
+    built: BuiltGeneration,
+    /// Whether it is a full defragmentation.
+    is_thorough: bool,
+    /// See [`GcPlan::victims`].
+    victims: BTreeMap<FileId, u64>,
+}
+
 /// How a row of a layer is stored in the index.
 enum StagedRow {
     Whole,
@@ -90,6 +100,7 @@ impl StagedRow {
 pub(crate) struct StoreWriter {
     store_dir: StoreDirectory,
     layout: Layout,
+    hooks: ReadHooks,
     /// The next generation number. Numbers are never reused.
     next_generation: Arc<AtomicU64>,
     /// See [`FrozenLayer::epoch`].
@@ -114,6 +125,7 @@ impl StoreWriter {
     pub(crate) fn new(
         store_dir: StoreDirectory,
         layout: Layout,
+        hooks: ReadHooks,
         next_generation: Arc<AtomicU64>,
         opened: Arc<IndexView>,
     ) -> Self {
@@ -123,6 +135,7 @@ impl StoreWriter {
         Self {
             store_dir,
             layout,
+            hooks,
             next_generation,
             epoch,
             newest: opened,
@@ -231,12 +244,7 @@ impl StoreWriter {
                         probe!("value files: a row shares a stored tail");
                         stored.clone()
                     }
-                    None => {
-                        let stored =
-                            self.appender.append(disk, store_dir, store_bytes, (&tail.bytes()?, tail.crc()))?;
-                        let _ = tail.stored().set(stored.clone());
-                        stored
-                    }
+                    None => self.append_tail(disk, store_bytes, tail)?,
                 };
                 StagedRow::Split { head_len: head.len(), tail }
             }
@@ -253,6 +261,19 @@ impl StoreWriter {
             }
             None => StagedRow::Whole,
         })
+    }
+
+    fn append_tail(&mut self, disk: &DynDisk, store_bytes: u64, tail: &StoreTail) -> Result<ValuePointer> {
+        match (tail.bytes(), tail.stored().get()) {
+            // It was corrupted after a rewrite had moved it. Its file exists as long as this tail does, so the commit
+            // can refer to it again.
+            (Err(StoreError::CorruptValue(_)), Some(stored)) => Ok(stored.clone()),
+            (bytes, _) => {
+                let stored = self.appender.append(disk, &self.store_dir, store_bytes, (&bytes?, tail.crc()))?;
+                let _ = tail.stored().set(stored.clone());
+                Ok(stored)
+            }
+        }
     }
 
     /// Whether the next commit may reference this tail. A rewrite may have dropped its file since the value was read.
@@ -354,10 +375,15 @@ impl StoreWriter {
             Ok(built) => built,
             Err(error) => return self.abandon(error).map(RewriteResult::Abandoned),
         };
-        if let Some((built, is_thorough)) = built {
+        if let Some(FinishedRewrite { built, is_thorough, victims }) = built {
             assert_eq!(built.manifest(), self.newest.manifest(), "a rewrite does not change the durable state");
             let before = self.newest.file_bytes();
             self.switch(disk, built)?;
+            for used in self.newest.files() {
+                if let Some(patches_added) = victims.get(&used.file.id()) {
+                    used.file.patches.outlive_rewrite(*patches_added);
+                }
+            }
             if is_thorough {
                 self.defragmented = self.defragmented.max(self.newest.generation());
             }
@@ -375,8 +401,8 @@ impl StoreWriter {
         }
     }
 
-    /// Returns the copy once it is complete, and whether it is a full defragmentation.
-    fn step(&mut self, disk: &DynDisk, goal: RewriteGoal) -> Result<Option<(BuiltGeneration, bool)>, RewriteError> {
+    /// Returns the copy once it is complete.
+    fn step(&mut self, disk: &DynDisk, goal: RewriteGoal) -> Result<Option<FinishedRewrite>, RewriteError> {
         let mut rewrite = match (self.rewrite.take(), self.gc_mode_for(goal)) {
             (Some(rewrite), _) => rewrite,
             (None, Some(mode)) => self.start_rewrite(disk, goal, mode).map_err(RewriteError::Copy)?,
@@ -390,10 +416,10 @@ impl StoreWriter {
             self.rewrite = Some(rewrite);
             return Ok(None);
         }
-        let GcPlan { mode, is_complete, .. } = rewrite.plan;
+        let GcPlan { mode, is_complete, victims, .. } = rewrite.plan;
         let mut built = rewrite.copy.finish(self.newest.manifest()).map_err(RewriteError::Copy)?;
         built.is_fresh = is_complete && !rewrite.has_replayed;
-        Ok(Some((built, is_complete && mode == GcMode::Thorough)))
+        Ok(Some(FinishedRewrite { built, is_thorough: is_complete && mode == GcMode::Thorough, victims }))
     }
 
     fn start_rewrite(&mut self, disk: &DynDisk, goal: RewriteGoal, mode: GcMode) -> Result<Rewrite> {
@@ -404,13 +430,13 @@ impl StoreWriter {
         let plan = GcPlan::new(&self.newest, &thresholds, mode, budget);
         let plan = plan.filter(|_| !(is_format_1 && is_futile && mode == GcMode::Economical));
         let plan = plan.ok_or_else(|| self.no_space())?;
-        if self.appender.file().is_some_and(|file| plan.victims.contains(&file)) {
+        if self.appender.file().is_some_and(|file| plan.victims.contains_key(&file)) {
             self.appender.close();
         }
         let generation = self.next_generation.fetch_add(1, Ordering::Relaxed);
         let layout = (goal.may_convert || !is_format_1).then_some(self.layout);
         let copy = GenerationBuilder::start(disk, &self.store_dir, generation, layout)?;
-        Ok(Rewrite::new(copy, plan, thresholds.step_bytes))
+        Ok(Rewrite::new(copy, plan, thresholds.step_bytes, self.hooks.clone()))
     }
 
     /// How much a rewrite may still write. It leaves space for the log, so that it does not fill the disk.
@@ -431,6 +457,11 @@ impl StoreWriter {
             RewriteError::Source(error) => Err(error),
             RewriteError::Copy(error) => Ok(error),
         }
+    }
+
+    /// See [`BlockFile::scrub`](super::blocks::BlockFile::scrub).
+    pub(crate) fn scrub_index(&self, group: u64) -> Option<u64> {
+        self.newest.file.backing.blocks.scrub(group)
     }
 
     /// Durably marks the store as corrupt.

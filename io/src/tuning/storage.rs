@@ -121,6 +121,30 @@ quorate_core::tuning! {
         moved_tails_max: usize = 65_536, drawn 1..=8;
     }
 
+    /// The repair of corrupt values.
+    pub(crate) const REPAIR: RepairTuning = "repair" {
+        /// How many corrupt values a node remembers.
+        values_max: usize = 1_024, drawn 2..=16;
+        /// How many it fetches at a time.
+        in_flight_max: usize = 4, drawn 1..=2;
+        /// With this much memory in good copies, no more are fetched until a rewrite has stored them.
+        patch_bytes_max: u64 = 64 << 20, drawn 1..=64 << 10;
+        /// The size of one reply, which shares a connection with heartbeats.
+        part_bytes_max: usize = 256 << 10, drawn 512..=8 << 10;
+        /// How many rows a peer searches for one query.
+        search_rows_max: usize = 50_000, drawn 16..=256;
+    }
+
+    /// The scrubber.
+    pub(crate) const SCRUB: ScrubTuning = "scrub" {
+        /// The time from a node's start to its first pass.
+        first_pass_after: Duration = secs(60), drawn ms(500)..=secs(5);
+        /// Passes begin at least this far apart, so that a small store is not read all the time.
+        pass_interval_min: Duration = secs(60 * 60), drawn secs(1)..=secs(5);
+        /// A step over the values ends at this cost.
+        step_bytes: u64 = 256 << 10, drawn 4 << 10..=64 << 10;
+    }
+
     /// The budget for background work.
     pub(crate) const BACKGROUND: BackgroundTuning = "background" {
         /// A job pauses only after this much work, because timers are too coarse for shorter pauses.

@@ -26,6 +26,7 @@ mod other_clusters;
 mod ports;
 mod ready;
 mod rebuild;
+mod repair;
 mod requests;
 #[cfg(feature = "tls")]
 mod security;

@@ -119,6 +119,7 @@ pub struct ServerConfig {
     /// The data directory that an in-memory node does not use.
     pub(crate) unused_dir: Option<PathBuf>,
     pub(crate) reserve_bytes: u64,
+    pub(crate) scrub_bytes_per_second: u64,
     /// `None` derives the limit from the cgroup or the host.
     pub(crate) memory_limit_bytes: Option<u64>,
     pub(crate) timing: Timing,
@@ -271,6 +272,7 @@ impl ServerConfig {
         config.join = texts(&self.join);
         config.force_new_cluster = self.force_new_cluster;
         config.reserve_bytes = self.reserve_bytes;
+        config.scrub_bytes_per_second = self.scrub_bytes_per_second;
         config.timing = self.timing;
         config.leader_priority = self.leader_priority;
         config

@@ -296,11 +296,13 @@ fn text(error: impl std::fmt::Display) -> String {
 fn store_state(store: &StateMachineStore) -> Result<StoreContent, String> {
     let view = store.view();
     let mut pairs = Pairs::new();
-    view.range(Bound::Unbounded, Bound::Unbounded, &mut |key, value| {
-        pairs.insert(key.to_vec(), value.to_vec());
-        true
+    let read = view.query(|view| {
+        view.range(Bound::Unbounded, Bound::Unbounded, &mut |key, value| {
+            pairs.insert(key.to_vec(), value.to_vec());
+            true
+        });
     });
-    view.check().and_then(|()| view.verify()).map_err(text)?;
+    read.and_then(|()| view.verify()).map_err(text)?;
     Ok(StoreContent { applied: view.applied(), membership: view.membership().clone(), pairs })
 }
 

@@ -9,6 +9,7 @@ mod chaos;
 mod cluster;
 mod command_line;
 mod containers;
+mod corrupt_values;
 mod corruption;
 mod counter;
 mod diagnostics;

@@ -12,6 +12,7 @@
 //!         REPLACED  | length u32 | a history row's key
 //! ```
 
+use std::collections::VecDeque;
 use std::ops::Bound::{Included, Unbounded};
 use std::time::Duration;
 
@@ -58,6 +59,8 @@ pub struct SnapshotWriter {
 /// One pass over the sorted entries.
 struct Pass {
     entries: MergedRuns,
+    /// The entries of the current batch that are not written yet. The first may have failed before.
+    batch: VecDeque<Entry>,
     bolt: BoltWriter,
     /// The open bucket, as an index into [`BUCKETS`].
     bucket: usize,
@@ -142,9 +145,10 @@ impl SnapshotWriter {
     /// The next part; `None` after the last, which is the hash alone.
     ///
     /// # Errors
-    /// A temporary file or the state cannot be read. The output is then incomplete.
+    /// A temporary file or the state cannot be read. The output is then incomplete. After an unreadable value, another
+    /// call retries it.
     pub fn next_part(&mut self, state: &dyn StateRef) -> EtcdResult<Option<Bytes>> {
-        let Some(mut pass) = self.pass.take() else {
+        let Some(pass) = &mut self.pass else {
             let hash = self.hash.take().filter(|_| self.written_bytes == self.layout.bytes());
             return Ok(hash.map(|hash| hash.finish().into()));
         };
@@ -156,7 +160,9 @@ impl SnapshotWriter {
             assert_eq!(pass.finish(), self.layout, "both passes have the same entries and lengths");
         }
         let part = pass.bolt.take_output();
-        self.pass = has_more.then_some(pass);
+        if !has_more {
+            self.pass = None;
+        }
         self.written_bytes += part.len() as u64;
         if let Some(hash) = &mut self.hash {
             hash.update(&part);
@@ -167,7 +173,7 @@ impl SnapshotWriter {
 
 impl Pass {
     fn new(entries: MergedRuns, bolt: BoltWriter) -> Self {
-        Self { entries, bolt, bucket: 0, next: Revision::default() }
+        Self { entries, batch: VecDeque::new(), bolt, bucket: 0, next: Revision::default() }
     }
 
     fn next_entry(&mut self) -> EtcdResult<Option<Entry>> {
@@ -196,16 +202,17 @@ impl Pass {
 
     /// Returns whether entries remain.
     fn write_batch(&mut self, state: &dyn StateRef, files: &ValueFiles) -> EtcdResult<bool> {
-        let mut batch = Vec::new();
-        let mut bytes = 0;
+        let mut bytes = self.batch.iter().map(Entry::len).sum();
         while bytes < ETCD_FILES.export_part_bytes.get()
             && let Some(entry) = self.next_entry()?
         {
-            bytes += entry.key.len() + entry.value.len();
-            batch.push((entry.value.find(state, files), entry));
+            bytes += entry.len();
+            self.batch.push_back(entry);
         }
-        Value::prefetch(batch.iter().filter_map(|(record, _)| Some(&record.as_ref()?.value)));
-        for (record, entry) in batch {
+        let records: Vec<_> = self.batch.iter().map(|entry| entry.value.find(state, files)).collect();
+        Value::prefetch(records.iter().flatten().map(|record| &record.value));
+        for record in records {
+            let entry = self.batch.pop_front().expect("each entry has its record");
             let value = match (&entry.value, record) {
                 (EntryValue::Inline(value), _) => value.clone(),
                 (EntryValue::Record { key, .. }, record) => {
@@ -214,6 +221,7 @@ impl Pass {
             };
             let len = entry.value.len();
             if value.len() != len {
+                self.batch.push_front(entry);
                 return Err(corrupt("a value of the store cannot be read"));
             }
             self.push(entry, value, len);
@@ -239,6 +247,12 @@ impl Pass {
     }
 }
 
+impl Entry {
+    fn len(&self) -> usize {
+        self.key.len() + self.value.len()
+    }
+}
+
 impl EntryValue {
     fn len(&self) -> usize {
         match self {
@@ -250,7 +264,7 @@ impl EntryValue {
     fn find(&self, state: &dyn StateRef, files: &ValueFiles) -> Option<Record> {
         let Self::Record { key, source, .. } = self else { return None };
         match source {
-            RecordSource::Described(described) => files.record(described),
+            RecordSource::Described(described) => files.record(key, described),
             RecordSource::Current => history::stored_record(state, key),
             RecordSource::ReplacedAt(at) => match history::replaced_at(state, *at) {
                 Previous::Record(record) => Some(record),

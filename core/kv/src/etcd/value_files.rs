@@ -10,6 +10,7 @@ use quorate_core::store_index::{Extent, FileId, StoredRow};
 use quorate_core::{Value, ValueTail, probe};
 
 use crate::mvcc::record::Record;
+use crate::rows::{self, RECORD};
 use crate::tuning::ETCD_FILES;
 
 /// The value files that the described records refer to. Each is held open by one of its tails.
@@ -35,11 +36,11 @@ impl ValueFiles {
     }
 
     /// The inverse of [`describe`](Self::describe). `None` for other bytes.
-    pub(super) fn record(&self, described: &Bytes) -> Option<Record> {
+    pub(super) fn record(&self, key: &[u8], described: &Bytes) -> Option<Record> {
         let row = StoredRow::decode(described)?;
         probe!("etcd snapshot: a value is read from its value file without a lookup", row.tail.is_some());
         let tail = match row.tail {
-            Some(extent) => Some(self.0.get(&extent.file)?.in_same_file(extent)?),
+            Some(extent) => Some(self.0.get(&extent.file)?.in_same_file(extent, &rows::row(RECORD, key), row.head)?),
             None => None,
         };
         Record::decode(Value::from_parts(described.slice_ref(row.head), tail))

@@ -13,16 +13,18 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use quorate_core::bootstrap::{Announcement, Bootstrap, BootstrapRecord};
 use quorate_core::wire::FRAME_BYTES_MAX;
-use quorate_core::{ClusterId, StateMachine};
+use quorate_core::{ClusterId, StateMachine, probe};
 use rand::Rng;
 
 use super::cluster::rejoin::claimed_error;
+use super::config::TIME_MAX;
 use super::context::NodeContext;
 use super::initial_data::InitialData;
 use super::inner::NodeInner;
 use super::lifecycle::{log_failure, stop_cause};
 use super::pauses::PauseMeter;
 use super::peer_handler::PeerHandler;
+use super::repair::serve_copies;
 use super::stop::close_storage;
 use super::{InitialState, Node, NodeConfig, NodeOwner, StartError, StopError, Storage};
 use crate::disk::jobs::Jobs;
@@ -128,7 +130,9 @@ async fn run_startup(
     }
     let run = Runtime::thread_rng().next_u64().max(1);
     // Each of these takes one more attempt, once: a rebuild of a corrupt store, forcing a new cluster, the bootstrap
-    // that makes this node the source of the initial data, and the installation of that data.
+    // that makes this node the source of the initial data, the installation of that data, and a replay of the log that
+    // needs a corrupt value.
+    let mut defers_replay = false;
     let mut has_rebuilt = false;
     let mut is_forced = false;
     let mut has_installed = false;
@@ -164,10 +168,17 @@ async fn run_startup(
         opened.has_history &= !has_installed;
         // Before it forces a new cluster, the node runs as a member of the old one and probes the other members.
         let probes_first = !is_forced && force::is_pending(&config, &opened.records);
-        let (node, plan) = match assemble(platform.clone(), config.clone(), opened, probes_first).await {
+        let (node, plan) = match assemble(platform.clone(), config.clone(), opened, probes_first, defers_replay).await {
             Ok(assembled) => assembled,
             Err(error) => {
                 resources.release().await;
+                // The peers may need this node's values for their own replay, so it must listen before it waits.
+                let has_failed = store.fault().is_some() || log.failure().is_some();
+                if store.corrupt_values().count() > 0 && !has_failed && !defers_replay {
+                    probe!("repair: a start defers the replay of the log");
+                    defers_replay = true;
+                    continue;
+                }
                 // Starting consensus replays the log, which reads the store. If that found corruption, the store is now
                 // marked, and is rebuilt when reopened. If the log has also failed, the disk's content is unknown, and
                 // this process must not continue.
@@ -224,6 +235,7 @@ async fn assemble(
     config: NodeConfig,
     mut opened: OpenedStorage,
     probes_first: bool,
+    defers_replay: bool,
 ) -> Result<(Node, LaunchPlan), StartError> {
     if let Storage::Dir(dir) = &config.storage
         && !opened.records.belong_to(&opened.identity)
@@ -254,9 +266,14 @@ async fn assemble(
     let id = opened.identity.node_id;
     let log = opened.log.clone();
     let store = opened.store.clone();
+    if defers_replay {
+        log.defer_replay();
+        store.set_awaits_repairs(true);
+    }
     let consensus = Consensus::start(id, raft_config, network, log, store).await;
     let consensus = consensus
         .map_err(|why| StartError::Consensus(stop_cause(&config.storage, &opened.log, &opened.store, &why)))?;
+    opened.store.set_awaits_repairs(true);
     let announcement = match &mode {
         StartMode::Bootstrap(bootstrap) => bootstrap.announcement().clone(),
         _ => Announcement { cluster: opened.records.cluster().0, ..own_announcement(&config, &opened) },
@@ -275,6 +292,7 @@ async fn assemble(
         pauses: PauseMeter::default(),
     };
     let inner = NodeInner::new(ctx, announcement, streams, opened.local_writes, quiet.is_none() && !is_admitted);
+    serve_copies(&inner.fanout, &inner.ctx.store);
     Ok((Node::new(Arc::new(inner)), LaunchPlan { quiet, mode, has_restored_backup }))
 }
 

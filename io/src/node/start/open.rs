@@ -21,6 +21,7 @@ use crate::raft::log_store::{self, LogDir, LogStore, OpenError, OpenedLog};
 use crate::raft::state_machine::{OpenedStore, StoreLocation, StoreOwner};
 use crate::request::local_writes::LocalWrites;
 use crate::reserve::Reserve;
+use crate::store::open::StoreCondition;
 use crate::store::{self, StoreError};
 use crate::sync::lock;
 
@@ -62,14 +63,16 @@ pub(crate) async fn open_dir(
                 let corruption = store_corruption(error, &store_dir.dir)?;
                 // A store is discarded only if a second read confirms the corruption. There is one such recheck: a
                 // store that reads correctly and still does not open is useless.
-                if rechecks && store_dir.run(store::open::is_intact).await? {
+                let condition =
+                    if rechecks { store_dir.run(store::open::recheck).await? } else { StoreCondition::Corrupt };
+                if condition == StoreCondition::Intact {
                     tracing::warn!(
                         damage = %corruption,
                         "the store was reported corrupt, but a full reread found no error: this node continues with it"
                     );
                     continue;
                 }
-                recovery.rebuild(corruption).await?;
+                recovery.rebuild(corruption, condition == StoreCondition::CorruptValues).await?;
                 rebuilt += 1;
             }
             Err(error) => return Err(error),

@@ -18,18 +18,23 @@
 //! log keeps every entry after the snapshot. An empty store replays everything that this node ever acknowledged,
 //! because a snapshot is acknowledged only once the log has a record of it.
 //!
+//! The old store is kept until its replacement is installed. If there is no space for both, a peer must first send its
+//! whole snapshot once, which proves that it is readable. A store with an intact index is used again if no peer
+//! delivers: the peers may need its values to repair their own.
+//!
 //! During the rebuild the node runs no server and no consensus: it does not vote, serve requests, or learn new peer
 //! addresses. If all peers move meanwhile, it must be restarted with their new addresses (`--join`). If it was removed
 //! from its cluster, the peers report that, and it does not start.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, StreamExt};
 use quorate_core::bootstrap::BootstrapRecord;
 use quorate_core::process::Process;
-use quorate_core::snapshot::{Manifest, Trailer};
+use quorate_core::snapshot::{ChunkVerifier, Manifest, Trailer};
 use quorate_core::wire::{PullProgress, PulledPart, Reason, WriteError};
 use quorate_core::{LogId, probe};
 
@@ -50,8 +55,9 @@ use crate::tuning::node::REBUILD;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Recovery<'_> {
-    /// Replaces a corrupt store with a new one. Waits indefinitely for a peer that has the state.
-    pub(crate) async fn rebuild(&self, corruption: StoreError) -> Result<(), StartError> {
+    /// Replaces a corrupt store with a new one. Waits indefinitely for a peer that has the state, unless the old store
+    /// `is_usable`: only some of its values are corrupt.
+    pub(crate) async fn rebuild(&self, corruption: StoreError, is_usable: bool) -> Result<(), StartError> {
         let Some(log) = log_store::peek(&self.readers, self.dir).await? else {
             // A store without a log belongs to no node.
             return Err(corruption.into());
@@ -65,7 +71,12 @@ impl Recovery<'_> {
             None => self.create_empty(generation).await?,
             Some(snapshot) => {
                 let sources = self.sources(&log);
-                if sources.is_empty() || !self.pull_from(&sources, &log, snapshot, generation).await? {
+                let mut target = PullTarget { at_least: snapshot, generation, old_store: OldStore::Kept };
+                if sources.is_empty() || !self.pull_from(&sources, &log, &mut target, is_usable).await? {
+                    if is_usable && target.old_store != OldStore::Removed {
+                        tracing::warn!("no peer has sent a snapshot: this node continues with its corrupt values");
+                        return Ok(self.store_dir.run(directory::remove_marker).await?);
+                    }
                     return Err(StartError::StateLost {
                         dir: self.dir.to_owned(),
                         damage: Box::new(corruption),
@@ -109,17 +120,18 @@ impl Recovery<'_> {
             .collect()
     }
 
-    /// Returns whether a peer had the state. Gives up only if this node is to force a new cluster, after the bootstrap
-    /// grace period.
+    /// Returns whether a peer had the state. Gives up after the bootstrap grace period, and only if this node is to
+    /// force a new cluster, or can continue with its old store.
     async fn pull_from(
         &self,
         sources: &[PeerTarget],
         log: &LogSummary,
-        at_least: LogId,
-        generation: u64,
+        target: &mut PullTarget,
+        is_usable: bool,
     ) -> Result<bool, StartError> {
         let started = Moment::now();
-        let may_give_up = force::is_pending(self.config, &self.records);
+        let is_forced = force::is_pending(self.config, &self.records);
+        self.store_dir.run(directory::remove_unfinished).await?;
         let identity = SharedIdentity::new(LocalIdentity {
             cluster_id: self.records.cluster(),
             node_id: log.identity.node_id,
@@ -135,7 +147,7 @@ impl Recovery<'_> {
                 let mut bytes = 0;
                 let mut interrupted_at = Moment::now();
                 loop {
-                    match self.pull(&peers, source, at_least, generation, &mut partial).await {
+                    match self.pull(&peers, source, target, &mut partial).await {
                         Ok(()) => {
                             probe!("rebuild: the store is pulled from a peer");
                             peers.shutdown();
@@ -145,6 +157,13 @@ impl Recovery<'_> {
                             return Err(StartError::Consensus(StopError::Removed(self.records.cluster())));
                         }
                         Err(PullError::Disk(error)) if !error.is_full() => return Err(error.into()),
+                        Err(PullError::Disk(_)) if target.old_store == OldStore::Kept => {
+                            partial = None;
+                            self.make_room(&peers, source, target).await?;
+                            if target.old_store == OldStore::Removed {
+                                continue;
+                            }
+                        }
                         Err(error) => {
                             tracing::warn!(from = ?source.addrs, %error, "no snapshot to rebuild the store from yet")
                         }
@@ -161,6 +180,7 @@ impl Recovery<'_> {
                     Runtime::sleep(RETRY_INTERVAL / 4).await;
                 }
             }
+            let may_give_up = is_forced || (is_usable && target.old_store == OldStore::Kept);
             if may_give_up && started.elapsed() >= self.config.bootstrap_grace {
                 return Ok(false);
             }
@@ -168,36 +188,42 @@ impl Recovery<'_> {
         }
     }
 
+    /// Removes the old store, provided that this peer can read all of its own.
+    async fn make_room(
+        &self,
+        peers: &PeerClient,
+        source: &PeerTarget,
+        target: &mut PullTarget,
+    ) -> Result<(), StoreError> {
+        if let Err(error) = verify_source(peers, source, target.at_least).await {
+            tracing::warn!(from = ?source.addrs, %error, "no space beside the corrupt store, and no good one yet");
+            return Ok(());
+        }
+        tracing::warn!(from = ?source.addrs, "no space beside the corrupt store: a peer's is intact, so it is removed");
+        target.old_store = OldStore::Removed;
+        let generation = target.generation;
+        self.store_dir.run(move |disk, dir| directory::remove_others(disk, dir, generation)).await
+    }
+
     /// Pulls a snapshot from a peer. After an interruption the received part stays in `partial`.
     async fn pull(
         &self,
         peers: &PeerClient,
         source: &PeerTarget,
-        at_least: LogId,
-        generation: u64,
+        target: &PullTarget,
         partial: &mut Option<SnapshotReceiver>,
     ) -> Result<(), PullError> {
-        let config = peers.config();
-        let dial = Duration::from_millis(config.connect_ms + config.handshake_ms);
+        let PullTarget { at_least, generation, .. } = *target;
         let rest = partial.as_mut().and_then(|receiver| {
             let manifest = receiver.manifest().encode();
             receiver.resume().map(|point| PullProgress { manifest, point })
         });
         let resumes = rest.is_some();
         probe!("rebuild: an interrupted pull is resumed", resumes);
-        let mut stream = peers.open_pull_stream(source, at_least, rest, dial).await?;
-        let PulledPart::Begin(manifest) = next_part(&mut stream).await? else {
-            return Err(peer_error("it sent no manifest"));
-        };
-        let manifest = Manifest::decode(&manifest).map_err(peer_error)?;
-        if manifest.applied < Some(at_least) {
-            return Err(peer_error("its snapshot is older than the one that this node had"));
-        }
+        let (mut stream, manifest) = begin_pull(peers, source, at_least, rest).await?;
         if !resumes || partial.as_ref().is_none_or(|receiver| *receiver.manifest() != manifest) {
             // Delete the part of another snapshot first: it has the same file name.
             *partial = None;
-            // The remains of the corrupt store are kept until a peer has the state.
-            self.store_dir.run(move |disk, dir| directory::remove_others(disk, dir, generation)).await?;
         }
         let layout = Some(self.machine.layout());
         let fresh = || SnapshotReceiver::into_file(self.store_dir.clone(), generation, manifest, layout);
@@ -209,6 +235,56 @@ impl Recovery<'_> {
         };
         progress.done();
         Ok(self.store_dir.run(move |disk, dir| built.install(disk, dir).map(drop)).await?)
+    }
+}
+
+/// What a rebuild needs from a peer, and where it goes.
+#[derive(Clone, Copy)]
+struct PullTarget {
+    at_least: LogId,
+    generation: u64,
+    old_store: OldStore,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OldStore {
+    Kept,
+    Removed,
+}
+
+/// Asks a peer for its snapshot, or for the `rest` of it, and receives the manifest.
+async fn begin_pull(
+    peers: &PeerClient,
+    source: &PeerTarget,
+    at_least: LogId,
+    rest: Option<PullProgress>,
+) -> Result<(PullStream, Manifest), PullError> {
+    let config = peers.config();
+    let dial = Duration::from_millis(config.connect_ms + config.handshake_ms);
+    let mut stream = peers.open_pull_stream(source, at_least, rest, dial).await?;
+    let PulledPart::Begin(manifest) = next_part(&mut stream).await? else {
+        return Err(peer_error("it sent no manifest"));
+    };
+    let manifest = Manifest::decode(&manifest).map_err(peer_error)?;
+    if manifest.applied < Some(at_least) {
+        return Err(peer_error("its snapshot is older than the one that this node had"));
+    }
+    Ok((stream, manifest))
+}
+
+/// Receives and verifies a peer's whole snapshot without storing it.
+async fn verify_source(peers: &PeerClient, source: &PeerTarget, at_least: LogId) -> Result<(), PullError> {
+    let (mut stream, _) = begin_pull(peers, source, at_least, None).await?;
+    let mut verifier = ChunkVerifier::default();
+    loop {
+        match next_part(&mut stream).await? {
+            PulledPart::Chunk(chunk) => drop(verifier.chunk(&chunk).map_err(peer_error)?),
+            PulledPart::End(trailer) => {
+                let trailer = Trailer::decode(&trailer).map_err(peer_error)?;
+                return verifier.finish(&trailer).map_err(peer_error);
+            }
+            PulledPart::Begin(_) | PulledPart::Failed(_) => return Err(peer_error("a snapshot with two headers")),
+        }
     }
 }
 
@@ -281,15 +357,8 @@ struct PullSender {
 
 impl PullSender {
     /// The next part to send; `None` after the last. Blocks on the disk.
-    fn next(mut self) -> Option<(PulledPart, Self)> {
-        let part = match self.parts.next() {
-            Ok(part) => part?,
-            Err(error) => {
-                self.progress.abort(&error);
-                let failure = WriteError::NotApplied(Reason::Storage(error.to_string()));
-                return Some((PulledPart::Failed(failure), self));
-            }
-        };
+    fn next(&mut self) -> io::Result<Option<PulledPart>> {
+        let Some(part) = self.parts.next()? else { return Ok(None) };
         let part = match part {
             EncodedPart::Manifest(manifest) => PulledPart::Begin(manifest),
             EncodedPart::Chunk(chunk) => {
@@ -307,7 +376,7 @@ impl PullSender {
                 PulledPart::End(trailer)
             }
         };
-        Some((part, self))
+        Ok(Some(part))
     }
 }
 
@@ -324,11 +393,22 @@ impl NodeContext {
         let parts = async move {
             match node.start_pull(&from, at_least, partial).await {
                 Ok(sender) => {
-                    let next = |(sender, mut job): (PullSender, BackgroundJob)| async move {
-                        let (part, sender) = job.run(|| sender.next()).await.ok()??;
-                        Some((part, (sender, job)))
+                    let job = node.store.background_job(BackgroundKind::Transfer);
+                    let next = |sending: Option<(PullSender, BackgroundJob)>| async move {
+                        let (sender, mut job) = sending?;
+                        match job.read(sender, PullSender::next).await.ok()? {
+                            (Ok(part), sender) => Some((part?, Some((sender, job)))),
+                            (Err(error), mut sender) => {
+                                sender.progress.abort(&error);
+                                if let Some(sending) = &sender.sending {
+                                    sending.abandon();
+                                }
+                                let failure = WriteError::NotApplied(Reason::Storage(error.to_string()));
+                                Some((PulledPart::Failed(failure), None))
+                            }
+                        }
                     };
-                    stream::unfold((sender, node.store.background_job(BackgroundKind::Transfer)), next).boxed()
+                    stream::unfold(Some((sender, job)), next).boxed()
                 }
                 Err(failure) => stream::iter([PulledPart::Failed(failure)]).boxed(),
             }

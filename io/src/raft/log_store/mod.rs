@@ -152,6 +152,8 @@ struct LogStoreState {
     /// When `vote` became durable, or the log was opened. `None` while it is being synced.
     vote_saved_at: Option<Moment>,
     committed: Option<LogId>,
+    /// What consensus knows to be committed, and so applies. Behind `committed` only after [`LogStore::defer_replay`].
+    applicable: Option<LogId>,
     purged: Option<LogId>,
     /// Consecutive entries after `purged`.
     slots: VecDeque<EntrySlot>,
@@ -190,6 +192,7 @@ impl LogStoreState {
             durable_term: base.vote.map_or(0, |vote| vote.term),
             vote_saved_at: Some(Moment::now()),
             committed: base.committed,
+            applicable: base.committed,
             purged: base.purged,
             durable: slots.len(),
             cache: VecDeque::new(),
@@ -521,7 +524,17 @@ impl LogStore {
     /// # Errors
     /// The log failed, or was closed.
     pub(crate) async fn record_snapshot(&self, up_to: LogId) -> io::Result<()> {
-        self.write_durably(Record::Committed(up_to), |state| state.committed = state.committed.max(Some(up_to))).await
+        let update = |state: &mut LogStoreState| {
+            state.committed = state.committed.max(Some(up_to));
+            state.applicable = state.applicable.max(Some(up_to));
+        };
+        self.write_durably(Record::Committed(up_to), update).await
+    }
+
+    /// Hides the commit index from a consensus that has not started yet. It then applies no entry during its start, but
+    /// once a leader has confirmed it.
+    pub(crate) fn defer_replay(&self) {
+        lock(&self.shared.state).applicable = None;
     }
 
     /// Waits until a record is durable. `update` makes the same change in memory.
@@ -661,7 +674,10 @@ impl RaftLogStorage<Types> for LogStore {
         let Some(committed) = committed.as_ref().map(log_id_from) else { return Ok(()) };
         let mut state = lock(&self.shared.state);
         state.check()?;
-        if state.committed == Some(committed) {
+        let is_deferred = state.applicable < state.committed;
+        state.applicable = Some(committed);
+        // Peers remember the commit index that this node has announced, so a deferred replay must not lower it.
+        if state.committed == Some(committed) || (is_deferred && Some(committed) < state.committed) {
             return Ok(());
         }
         state.committed = Some(committed);
@@ -674,7 +690,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<raft::LogId>> {
-        Ok(lock(&self.shared.state).committed.map(log_id_to))
+        Ok(lock(&self.shared.state).applicable.map(log_id_to))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>

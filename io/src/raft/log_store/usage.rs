@@ -63,6 +63,6 @@ impl LogStore {
     /// The entries that are committed but not applied.
     pub(crate) fn apply_backlog(&self, applied: Option<LogId>) -> LogSize {
         let state = lock(&self.shared.state);
-        state.between(applied, state.committed)
+        state.between(applied, state.applicable)
     }
 }

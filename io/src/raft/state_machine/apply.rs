@@ -1,14 +1,15 @@
 //! The apply loop: runs the state machine on its own thread, publishes its changes, and responds to proposers.
 
+use std::collections::VecDeque;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use std::vec;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder};
+use quorate_core::wire::CorruptValue;
 use quorate_core::{Command, Context, LogId, StateMachine, StoredMembership};
 
 use super::StateMachineStore;
@@ -36,16 +37,26 @@ impl StateMachineStore {
         while let Some(entries) = ready.next().await {
             APPLY.publish_every.record(entries.len() == APPLY.publish_every.get());
             has_proposers |= entries.iter().flatten().any(|(_, responder)| responder.is_some());
-            let mut entries = entries.into_iter();
-            while entries.len() > 0 {
+            let mut entries = entries.into_iter().collect::<io::Result<EntriesToApply>>()?;
+            while !entries.is_empty() {
                 let applier = self.clone();
                 let publisher = self.clone();
                 *lock(&self.inner.applying_since) = Some(Moment::now());
                 let apply = move |_: &_| applier.apply_batch(entries);
-                let publish = move |batch: io::Result<_>| batch.map(|batch| publisher.publish(batch));
+                let publish = move |batch: Result<_, _>| batch.map(|batch| publisher.publish(batch));
                 let published = self.inner.applier.run_then(apply, publish).await;
                 *lock(&self.inner.applying_since) = None;
-                let PublishedBatch { replaced: [committed, active], rest } = published.map_err(StoreError::from)??;
+                let PublishedBatch { replaced: [committed, active], rest } =
+                    match published.map_err(StoreError::from)? {
+                        Ok(published) => published,
+                        Err(BatchError::Failed(error)) => return Err(error.into()),
+                        Err(BatchError::Blocked { value, unapplied }) => {
+                            self.wait_to_reapply(value).await?;
+                            entries = unapplied;
+                            continue;
+                        }
+                    };
+                *lock(&self.inner.awaited_value) = None;
                 if let Some(layer) = committed {
                     self.discard_committed(layer);
                 }
@@ -85,28 +96,59 @@ impl StateMachineStore {
         PublishedBatch { replaced, rest }
     }
 
-    /// Applies entries until the batch's time is up, and returns the rest. The changes are not visible yet.
-    fn apply_batch(&self, mut entries: EntriesToApply) -> io::Result<UnpublishedBatch> {
-        let mut proposed_here = Vec::with_capacity(entries.len());
+    /// Applies entries until the batch's time is up or one needs a corrupt value, and returns the rest. The changes are
+    /// not visible yet.
+    fn apply_batch(&self, mut entries: EntriesToApply) -> Result<UnpublishedBatch, BatchError> {
+        let mut count_max = entries.len();
+        let AppliedEntries { batch, responses, next_deadline } = loop {
+            let mut count = 0;
+            match self.apply_entries(entries.iter().take(count_max).map(|(entry, _)| entry), &mut count) {
+                Ok(applied) => break applied,
+                Err(StoreError::CorruptValue(value)) => {
+                    // The batch has a part of the failed entry, so the entries before it are applied to a new one.
+                    count_max = count.min(count_max - 1);
+                    if count_max == 0 {
+                        return Err(BatchError::Blocked { value, unapplied: entries });
+                    }
+                }
+                Err(error) => return Err(BatchError::Failed(error)),
+            }
+        };
+        let mut proposed_here = Vec::with_capacity(responses.len());
         let mut own_writes = Vec::new();
-        let mut batch = ApplyBatch::new(self.view());
-        let started = Moment::now();
-        for next in entries.by_ref() {
-            let (entry, responder) = next?;
-            let response = self.apply_entry(&mut batch, &entry)?;
+        for ((entry, responder), response) in entries.drain(..responses.len()).zip(responses) {
             own_writes.extend(self.local_response(&entry, response.as_ref()));
             proposed_here.extend(responder.map(|responder| (responder, response)));
+        }
+        let responses = ApplyResponses { proposed_here, own_writes, next_deadline };
+        Ok(UnpublishedBatch { batch, responses, rest: entries })
+    }
+
+    /// Applies entries to a new batch until its time is up. `count` says how many succeeded, also after an error.
+    fn apply_entries<'a>(
+        &self,
+        entries: impl ExactSizeIterator<Item = &'a raft::Entry>,
+        count: &mut usize,
+    ) -> Result<AppliedEntries> {
+        let view = self.view();
+        let _scope = view.begin_reads();
+        let mut batch = ApplyBatch::new(view);
+        let mut responses = Vec::with_capacity(entries.len());
+        let started = Moment::now();
+        for entry in entries {
+            responses.push(self.apply_entry(&mut batch, entry)?);
+            *count += 1;
             if started.elapsed() > PUBLISH_WITHIN {
                 break;
             }
         }
         let context = context(batch.position.applied.unwrap_or_default(), &batch);
-        let next_deadline = self.catch_panic(context.log_id, || self.inner.machine.next_deadline(&context, &batch))?;
+        let next_deadline = catch_panic(|| self.inner.machine.next_deadline(&context, &batch));
         batch.check()?;
+        let next_deadline = next_deadline.map_err(|what| self.machine_failed(context.log_id, what))?;
         batch.finish();
         self.inner.metrics.applies.record(started.elapsed());
-        let responses = ApplyResponses { proposed_here, own_writes, next_deadline };
-        Ok(UnpublishedBatch { batch, responses, rest: entries })
+        Ok(AppliedEntries { batch, responses, next_deadline })
     }
 
     /// The number and response of a write, if this node accepted it.
@@ -138,6 +180,8 @@ impl StateMachineStore {
         batch.check()?;
         if APPLY.digest_every.record(at.index.is_multiple_of(APPLY.digest_every.get())) {
             let mut digests = lock(&self.inner.digests);
+            // The entry may have been applied before, to a batch that was discarded.
+            digests.retain(|(index, _)| *index < at.index);
             digests.push_back((at.index, batch.position.digest));
             if APPLY.digests_max.is_exceeded_by(digests.len()) {
                 digests.pop_front();
@@ -191,18 +235,13 @@ impl StateMachineStore {
         // Checked only for commands: a removed node need not support what follows its removal.
         self.inner.record_fault(self.check_compatible(&batch.position))?;
         let context = context(at, batch);
-        let done = self.catch_panic(at, || call(&*self.inner.machine, &context, batch));
+        let done = catch_panic(|| call(&*self.inner.machine, &context, batch));
         // A failed read is the root cause of whatever the state machine did next.
         batch.check()?;
         match &batch.failure {
             Some(what) => Err(self.machine_failed(at, what.clone())),
-            None => done,
+            None => done.map_err(|what| self.machine_failed(at, what)),
         }
-    }
-
-    /// Converts a panic of the state machine into an error.
-    fn catch_panic<T>(&self, at: LogId, call: impl FnOnce() -> T) -> Result<T> {
-        catch_unwind(AssertUnwindSafe(call)).map_err(|panic| self.machine_failed(at, message_of(&*panic)))
     }
 
     fn machine_failed(&self, at: LogId, what: String) -> StoreError {
@@ -213,7 +252,25 @@ impl StateMachineStore {
 }
 
 /// Entries to apply, each with the responder for its proposer.
-type EntriesToApply = vec::IntoIter<Result<EntryResponder<Types>, io::Error>>;
+type EntriesToApply = VecDeque<EntryResponder<Types>>;
+
+/// Why a batch has no entry.
+enum BatchError {
+    /// The first entry needs a corrupt value.
+    Blocked {
+        value: Box<CorruptValue>,
+        unapplied: EntriesToApply,
+    },
+    Failed(StoreError),
+}
+
+/// A batch with the state machine's results.
+struct AppliedEntries {
+    batch: ApplyBatch,
+    /// One for each entry.
+    responses: Vec<Option<Bytes>>,
+    next_deadline: Option<Duration>,
+}
 
 /// The state machine's responses to a batch.
 struct ApplyResponses {
@@ -244,4 +301,9 @@ struct PublishedBatch {
 fn context(at: LogId, batch: &ApplyBatch) -> Context {
     let version = batch.position.membership.membership.machine_version();
     Context::new(at).as_version(version).at(batch.system.time.now()).after_restores(batch.system.restores)
+}
+
+/// Converts a panic of the state machine into its message.
+fn catch_panic<T>(call: impl FnOnce() -> T) -> Result<T, String> {
+    catch_unwind(AssertUnwindSafe(call)).map_err(|panic| message_of(&*panic))
 }

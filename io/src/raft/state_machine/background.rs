@@ -1,5 +1,5 @@
-//! The budget for background work: rewrites, file removal, backups, snapshot transfers and the ticks that work off a
-//! backlog.
+//! The budget for background work: rewrites, file removal, backups, snapshot transfers, the scrubber, and the ticks
+//! that work off a backlog.
 //!
 //! A job works in steps. Each step adds to the node's *debt*: its duration, times a factor that grows with the time
 //! that writes currently wait on this node. The debt falls with the clock, and a job pauses until it is paid. So the
@@ -37,6 +37,8 @@ pub enum BackgroundKind {
     Removal,
     /// A snapshot for a client.
     Backup,
+    /// The scrubber, which also has a rate of its own.
+    Scrub,
 }
 
 impl BackgroundKind {
@@ -51,7 +53,7 @@ impl BackgroundKind {
             Self::Rewrite => (worked.min(BACKGROUND.pause_max.get()), FACTOR_MAX * worked),
             // It pauses on the store's worker, so a commit may wait for the rest of one pause.
             Self::Removal => (Duration::ZERO, 3 * worked),
-            Self::Backup => (Duration::ZERO, FACTOR_MAX * worked),
+            Self::Backup | Self::Scrub => (Duration::ZERO, FACTOR_MAX * worked),
         }
     }
 }
@@ -110,6 +112,26 @@ impl BackgroundJob {
         let (output, took) = Runtime::spawn_blocking(timed).await?;
         self.worked += took;
         Ok(output)
+    }
+
+    /// [Runs](Self::run) a step of `reader`, which it then returns. A step that fails on a corrupt value is repeated
+    /// once the value is repaired.
+    ///
+    /// # Errors
+    /// As [`run`](Self::run). The error of the step is the inner one.
+    pub async fn read<R: Send + 'static, T: Send + 'static>(
+        &mut self,
+        mut reader: R,
+        step: fn(&mut R) -> io::Result<T>,
+    ) -> io::Result<(io::Result<T>, R)> {
+        loop {
+            let output;
+            (output, reader) = self.run(move || (step(&mut reader), reader)).await?;
+            let Err(error) = output else { return Ok((output, reader)) };
+            if let Err(error) = self.store.wait_for_repair(error).await {
+                return Ok((Err(error), reader));
+            }
+        }
     }
 
     async fn pause(&mut self) {

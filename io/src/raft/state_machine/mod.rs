@@ -2,7 +2,8 @@
 //!
 //! This file has the accessors. The state changes in three ways: `apply` adds entries in memory, `commit` makes them
 //! durable, and `install` replaces everything with a snapshot. `rewrite` changes only the files, and `background`
-//! paces it together with the node's other background work. `demand` decides how soon entries are applied.
+//! paces it together with the node's other background work. `demand` decides how soon entries are applied, and
+//! `repair` waits for corrupt values.
 
 mod apply;
 mod background;
@@ -10,6 +11,7 @@ mod commit;
 mod demand;
 mod install;
 mod open;
+mod repair;
 mod rewrite;
 
 use std::collections::VecDeque;
@@ -23,6 +25,7 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft_rt::OptionalSend;
 use quorate_core::snapshot::Manifest;
+use quorate_core::wire::CorruptValue;
 use quorate_core::{Digest, FEATURE_LEVEL, LogId, StateMachine};
 
 use super::log_store::LogStore;
@@ -138,6 +141,10 @@ struct StateMachineInner {
     applying_since: Mutex<Option<Moment>>,
     /// Since when nothing is applied until a commit of the store completes.
     blocked_since: Mutex<Option<Moment>>,
+    /// See [`StateMachineStore::set_awaits_repairs`].
+    awaits_repairs: AtomicBool,
+    /// The corrupt value that the next entry needs, and since when.
+    awaited_value: Mutex<Option<(CorruptValue, Moment)>>,
     background: Mutex<BackgroundDebt<Moment>>,
     metrics: StoreMetrics,
     fault: StoreFault,
@@ -248,7 +255,7 @@ impl StateMachineStore {
     pub(crate) fn durable_state(&self) -> (Manifest, ChunkReader) {
         let layers = lock(&self.inner.layers);
         let (position, base) = layers.durable();
-        (position.into(), ChunkReader::new(base.clone(), self.inner.fault.clone()))
+        (position.into(), ChunkReader::new(base.clone(), self.inner.setup.hooks.clone()))
     }
 
     /// A reader for resuming a partial transfer, if this store still has that state.
@@ -259,7 +266,7 @@ impl StateMachineStore {
             let (position, base) = layers.durable();
             (Manifest::from(position) == *manifest).then(|| base.clone())
         })?;
-        Some(ChunkReader::new(base, self.inner.fault.clone()))
+        Some(ChunkReader::new(base, self.inner.setup.hooks.clone()))
     }
 
     /// The outgoing snapshot transfers.
@@ -334,6 +341,7 @@ impl StateMachineStore {
     /// Views stay readable.
     pub(crate) async fn close(&self) {
         self.inner.closed.store(true, Ordering::Release);
+        self.set_awaits_repairs(false);
         self.inner.partial_snapshots.close();
         self.mark_corrupt().await;
         if let Some(disk) = &self.inner.disk {
@@ -422,7 +430,7 @@ impl StateMachineStore {
     fn snapshot_of(&self, position: &ApplyState, base: BaseView) -> io::Result<Snapshot> {
         let last_membership = stored_membership_to(&position.membership).map_err(io::Error::other)?;
         let meta = raft::SnapshotMeta { last_log_id: position.applied.map(log_id_to), last_membership };
-        let source = SnapshotSource::View(base, self.inner.fault.clone(), position.digest);
+        let source = SnapshotSource::View(base, self.inner.setup.hooks.clone(), position.digest);
         Ok(Snapshot { meta, snapshot: SnapshotData(source) })
     }
 }

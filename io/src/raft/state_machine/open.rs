@@ -12,8 +12,8 @@ use crate::disk::jobs::Jobs;
 use crate::platform::{Instant, Moment, OrderedWatch, Runtime, Watch};
 use crate::snapshot::transfer::{PartialSnapshots, SnapshotSends};
 use crate::store::{
-    self, ApplyState, BaseView, Layers, MemoryBase, ReadHooks, Result, StoreError, StoreFault, StoreSetup, StoreWriter,
-    Thresholds,
+    self, ApplyState, BaseView, CorruptValues, Layers, MemoryBase, ReadHooks, Result, StoreError, StoreFault,
+    StoreSetup, StoreWriter, Thresholds,
 };
 use crate::sync::lock;
 
@@ -52,6 +52,9 @@ impl OpenedStore {
         durable: DurableWatch,
     ) -> Result<Self> {
         let layout = machine.layout();
+        let fault = StoreFault::default();
+        let corrupt_values = CorruptValues::new(layout);
+        let hooks = ReadHooks { fault: fault.clone(), corrupt_values, meter: Runtime::row_meter() };
         let next_generation = Arc::new(AtomicU64::new(1));
         let (epoch, base, manifest, disk) = match location {
             StoreLocation::Memory => (0, BaseView::Memory(MemoryBase::default()), Manifest::default(), None),
@@ -59,7 +62,8 @@ impl OpenedStore {
                 let opening = store_dir.clone();
                 let index = Arc::new(store_dir.jobs.run(move |disk| store::open::open(disk, &opening)).await??);
                 next_generation.store(index.generation() + 1, Ordering::Relaxed);
-                let writer = StoreWriter::new(store_dir.clone(), layout, next_generation.clone(), index.clone());
+                let writer =
+                    StoreWriter::new(store_dir.clone(), layout, hooks.clone(), next_generation.clone(), index.clone());
                 let disk = DiskStore { store_dir, writer: Arc::new(Mutex::new(writer)) };
                 (index.generation(), BaseView::Disk(index.clone()), index.manifest().clone(), Some(disk))
             }
@@ -67,12 +71,10 @@ impl OpenedStore {
         let position = ApplyState::from(manifest);
         check_version(&*machine, &position)?;
         let thresholds = disk.as_ref().map_or_else(Thresholds::default, |disk| disk.store_dir.thresholds);
-        let fault = StoreFault::default();
         for worker in disk.iter().map(|disk| &disk.store_dir.jobs).chain([&applier]) {
             let fault = fault.clone();
             worker.on_panic(move |panic| fault.set(StoreError::Internal(panic.to_string())));
         }
-        let hooks = ReadHooks { fault: fault.clone(), meter: Runtime::row_meter() };
         let setup = Arc::new(StoreSetup { hooks, layout, thresholds });
         Ok(Self(StateMachineInner {
             applied: Mutex::new(OrderedWatch::channel(position.applied).0),
@@ -97,6 +99,8 @@ impl OpenedStore {
             backlog_step: Mutex::default(),
             applying_since: Mutex::default(),
             blocked_since: Mutex::default(),
+            awaits_repairs: AtomicBool::new(false),
+            awaited_value: Mutex::default(),
             background: Mutex::new(BackgroundDebt::new(Moment::now())),
             metrics: Default::default(),
             fault,

@@ -389,15 +389,16 @@ fn corrupt_truncated_or_missing_value_file_is_detected() {
                 None => std::fs::remove_file(&path).unwrap(),
             }
             let names_it = |error: Option<_>| matches!(error, Some(StoreError::Damaged { file, .. }) if file == path);
-            assert!(names_it(open::inspect(&DynDisk::new(RealDisk), dir.path()).err()));
+            let inspected = open::inspect(&DynDisk::new(RealDisk), dir.path());
+            assert!(names_it(inspected.map_or_else(Some, |found| found.unwrap().first_corruption)));
             let error = Fixture::open(Some((&CrashDisk::healthy(), &dir))).await.and_then(|fx| {
                 let view = fx.store.view();
                 let seen = Cell::new(false);
-                assert_eq!(view.get_value(&[1]).map(|value| value.len()), Some(VALUE_BYTES));
-                view.check().unwrap();
-                view.range(Unbounded, Unbounded, &mut |_, _| seen.replace(true));
-                assert!(!seen.get());
-                view.check()
+                let read = view.query(|view| view.range(Unbounded, Unbounded, &mut |_, _| seen.replace(true)));
+                assert!(!seen.get() && matches!(read, Err(StoreError::CorruptValue(_))), "{read:?}");
+                let len = view.query(|view| view.get_value(&[1]).map(|value| value.len()));
+                assert_eq!(len.unwrap(), Some(VALUE_BYTES), "other reads succeed");
+                Err::<(), _>(fx.store.corrupt_values().begin_attempt().unwrap().cause)
             });
             assert!(names_it(error.err()));
         });

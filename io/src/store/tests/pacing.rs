@@ -48,7 +48,11 @@ async fn with_writer(dir: &TempDir, job: impl FnOnce(&CrashDisk, StoreWriter, Ar
     let jobs = store_dir.jobs.clone();
     let done = jobs.run(move |disk| {
         let base = Arc::new(open::open(disk, &store_dir).unwrap());
-        job(&crash_disk, StoreWriter::new(store_dir, Layout::default(), Arc::default(), base.clone()), base);
+        job(
+            &crash_disk,
+            StoreWriter::new(store_dir, Layout::default(), Default::default(), Arc::default(), base.clone()),
+            base,
+        );
     });
     done.await.unwrap();
     jobs.finish().await;

@@ -368,7 +368,13 @@ fn commit_from_a_stale_position_is_superseded() {
         let jobs = store_dir.jobs.clone();
         let outcome = jobs.run(move |disk| {
             let base = Arc::new(open::open(disk, &store_dir).unwrap());
-            let mut writer = StoreWriter::new(store_dir, quorate_core::Layout::default(), Arc::default(), base.clone());
+            let mut writer = StoreWriter::new(
+                store_dir,
+                quorate_core::Layout::default(),
+                Default::default(),
+                Arc::default(),
+                base.clone(),
+            );
             let to = |index| ApplyState { applied: Some(LogId::new(1, index)), ..ApplyState::default() };
             let freeze = |epoch, from, index| FrozenLayer {
                 epoch,

@@ -129,6 +129,11 @@ pub(crate) struct CommonArgs {
           value_parser = clap::value_parser!(u64).range(32..=1_048_576))]
     reserve_mib: u64,
 
+    /// Rate at which the store is read from disk to find corruption, in MiB per second; 0 disables the scrubber
+    #[arg(long, env = "QUORATE_SCRUB_MIB_PER_SECOND", value_name = "MIB", default_value_t = 2,
+          value_parser = clap::value_parser!(u64).range(0..=16_384))]
+    scrub_mib_per_second: u64,
+
     /// Memory limit in MiB, for caches, requests, responses, watchers and connections
     /// [default: the cgroup's limit, or else half of the host's memory]
     #[arg(long, env = "QUORATE_MEMORY_LIMIT_MIB", value_name = "MIB",
@@ -241,6 +246,7 @@ impl CommonArgs {
             restore: Default::default(),
             unused_dir: None,
             reserve_bytes: self.reserve_mib << 20,
+            scrub_bytes_per_second: self.scrub_mib_per_second << 20,
             memory_limit_bytes: self.memory_limit_mib.map(|mib| mib << 20),
             timing,
             leader_priority: self.leader_priority,

@@ -288,7 +288,7 @@ impl From<ReadError> for Problem {
             Reason::Removed(_) => ProblemType::Removed,
             Reason::NotAdmitted(_) => ProblemType::NotAdmitted,
             Reason::NotReady(_) | Reason::Unreachable(_) => ProblemType::Unreachable,
-            Reason::Storage(_) => ProblemType::Storage,
+            Reason::Storage(_) | Reason::Corrupt(_) => ProblemType::Storage,
             Reason::Invalid(_) => ProblemType::InvalidRequest,
             // `Failed`, and future reasons.
             _ => ProblemType::Internal,

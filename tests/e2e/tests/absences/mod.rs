@@ -38,10 +38,11 @@ const OS_BINDING: &[&str] = &["io/src/runtime", "io/src/tokio"];
 const HANDLE: &str = "server/store/src/handle";
 
 /// Where `static` is allowed: the OS binding, a run's knobs, clocks, timers and meter (each run has its own thread),
-/// and the allocator of the simulator's binaries.
+/// the failed reads of a running query, and the allocator of the simulator's binaries.
 const STATICS: &[&str] = &[
     "core/src/tuning/run.rs",
     "io/src/runtime",
+    "io/src/store/read_scope.rs",
     "io/src/tokio",
     "sim/engine/src/platform/clock.rs",
     "sim/engine/src/platform/meter.rs",

@@ -81,6 +81,11 @@ fn storage(page: &mut MetricsPage<'_>, metrics: &Metrics) -> fmt::Result {
     page.gauge(&["quorate_store_dirty_bytes"], "Applied, and not in the state's file yet.", metrics.store_dirty_bytes)?;
     let names = ["quorate_store_commit_duration_seconds", "etcd_disk_backend_commit_duration_seconds"];
     page.histogram(&names, "Making the applied state durable: a snapshot.", &metrics.store_commits)?;
+    page.gauge(&["quorate_corrupt_values"], "Corrupt values without a good copy so far.", metrics.corrupt_values)?;
+    page.counter(&["quorate_values_repaired_total"], "Corrupt values that were repaired.", metrics.values_repaired)?;
+    page.counter(&["quorate_scrub_passes_total"], "Completed passes of the scrubber.", metrics.scrub_passes)?;
+    page.counter(&["quorate_scrubbed_bytes_total"], "Bytes that the scrubber has verified.", metrics.scrubbed_bytes)?;
+    page.gauge(&["quorate_scrub_pass_bytes"], "Bytes verified in the current pass.", metrics.scrub_pass_bytes)?;
     page.counter(&["quorate_snapshots_installed_total"], "Snapshots taken from a leader.", metrics.snapshots_installed)
 }
 

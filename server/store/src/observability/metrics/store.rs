@@ -15,13 +15,11 @@ pub(super) fn write(page: &mut MetricsPage<'_>, store: &Service) -> fmt::Result 
 
 fn revisions(page: &mut MetricsPage<'_>, store: &Service) -> fmt::Result {
     // Not `Service::view`, which starts the history.
-    let state = store.node().store().view();
-    let revision = quorate_kv::revision(&state);
-    let compacted = quorate_kv::compacted(&state);
-    if state.check().is_err() {
-        // The node stops and logs why. The other metrics are still valid.
+    let read = store.node().store().view().query(|state| (quorate_kv::revision(state), quorate_kv::compacted(state)));
+    let Ok((revision, compacted)) = read else {
+        // The node logs why. The other metrics are still valid.
         return Ok(());
-    }
+    };
     page.gauge(&["quorate_revision", "etcd_debugging_mvcc_current_revision"], "The store's revision.", revision)?;
     let names = ["quorate_compacted_revision", "etcd_debugging_mvcc_compact_revision"];
     page.gauge(&names, "No older revision can be read.", compacted)

@@ -100,8 +100,8 @@ impl Service {
     /// Whether the last state of a node that serves no reads required authentication. If even that is unknown, only
     /// the routes of root count as protected.
     fn was_protected(&self, authz: Authz) -> bool {
-        let view = self.node.store().view();
-        AuthStatus::read(&view).is_required || (view.check().is_err() && matches!(authz, Authz::Root(_)))
+        let is_required = self.node.store().view().query(|state| AuthStatus::read(state).is_required);
+        is_required.unwrap_or(matches!(authz, Authz::Root(_)))
     }
 
     /// Fails until this node has set root's password.

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate::inside::lock;
+use quorate::inside::store::has_read_failed;
 use quorate::{Bytes, Context, Layout, StateMachine, StateMut, StateRef};
 use quorate_core::probe;
 use quorate_kv::Kv;
@@ -30,6 +31,9 @@ impl RoleCache for NewestRoles {
         // The read may wait for the disk.
         drop(cached);
         let keys = Arc::new(read());
+        if has_read_failed() {
+            return keys;
+        }
         let mut cached = lock(&self.0);
         if auth_revision > cached.auth_revision {
             *cached = RolesAt { auth_revision, roles: BTreeMap::new() };

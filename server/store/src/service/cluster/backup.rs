@@ -1,5 +1,6 @@
 //! Backups, and the replicated record of the last one.
 
+use std::io;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
@@ -45,11 +46,12 @@ impl Service {
 
 impl BackupRecorder {
     /// Streams `parts` up to the first error, and records the backup if all were sent. Producing a part reads the
-    /// disk, so it is a step of a background job. It runs while the previous part is sent.
-    pub(crate) fn record_after<T: Send + 'static, E: Send + 'static>(
+    /// disk, so it is a step of a background job. It runs while the previous part is sent. After an error for a corrupt
+    /// value, `parts` must retry that part.
+    pub(crate) fn record_after<T: Send + 'static>(
         self,
-        parts: impl Iterator<Item = Result<T, E>> + Send + 'static,
-    ) -> impl Stream<Item = Result<T, E>> {
+        parts: impl Iterator<Item = io::Result<T>> + Send + 'static,
+    ) -> impl Stream<Item = io::Result<T>> {
         let reader = PartReader { parts, job: self.store.node.backup_job() };
         let parts = stream::unfold(Some((self, Runtime::spawn(reader.next()))), |sending| async move {
             let (recorder, reading) = sending?;
@@ -86,11 +88,11 @@ struct PartReader<I> {
     job: BackgroundJob,
 }
 
-impl<I: Iterator<Item: Send> + Send + 'static> PartReader<I> {
+impl<T: Send + 'static, I: Iterator<Item = io::Result<T>> + Send + 'static> PartReader<I> {
     /// `None` if reading has panicked.
     async fn next(self) -> Option<(Option<I::Item>, Self)> {
-        let Self { mut parts, mut job } = self;
-        let (part, parts) = job.run(move || (parts.next(), parts)).await.ok()?;
-        Some((part, Self { parts, job }))
+        let Self { parts, mut job } = self;
+        let (part, parts) = job.read(parts, |parts| parts.next().transpose()).await.ok()?;
+        Some((part.transpose(), Self { parts, job }))
     }
 }

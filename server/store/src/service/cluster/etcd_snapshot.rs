@@ -1,6 +1,7 @@
 //! Backups in etcd's format.
 
 use std::io;
+use std::sync::Arc;
 
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
@@ -36,20 +37,28 @@ impl Service {
     pub(crate) async fn etcd_snapshot(&self, view: View) -> Result<(SnapshotPieces, BackupRecorder)> {
         self.permissions(&view)?.root()?;
         let permit = self.etcd_snapshots.clone().try_acquire_owned();
-        let permit = permit.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
+        let mut permit = permit.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
         let recorder = self.backup_recorder(&view)?;
         let scratch = self.host().map_or_else(Scratch::in_memory, |host| host.scratch());
-        let planned = Runtime::spawn_blocking(move || {
-            let applied = view.applied().unwrap_or_default();
-            let time = view.time();
-            let members = view.membership().members.values().map(|member| member.name.clone()).collect();
-            let writer = view.query(|state| SnapshotWriter::new(state, applied, time, members, &scratch))?;
-            let writer = writer.map_err(|error| Error::Internal(describe(&error)))?;
-            let remaining_bytes = writer.total_bytes();
-            Ok(SnapshotPieces { view, writer, ready: Bytes::new(), remaining_bytes, _permit: permit })
-        });
-        let pieces: Result<_> = planned.await.map_err(|error| Error::Internal(error.to_string()))?;
-        Ok((pieces?, recorder))
+        let scratch = Arc::new(scratch);
+        let writer = loop {
+            let scanned = view.clone();
+            let scratch = scratch.clone();
+            let planned = Runtime::spawn_blocking(move || {
+                let applied = scanned.applied().unwrap_or_default();
+                let members = scanned.membership().members.values().map(|member| member.name.clone()).collect();
+                // The permit is held until the scan ends, even if the caller is cancelled.
+                (scanned.query(|state| SnapshotWriter::new(state, applied, scanned.time(), members, &scratch)), permit)
+            });
+            let writer;
+            (writer, permit) = planned.await.map_err(|error| Error::Internal(error.to_string()))?;
+            match writer {
+                Ok(writer) => break writer.map_err(|error| Error::Internal(describe(&error)))?,
+                Err(error) => view.wait_for_repair(error).await?,
+            }
+        };
+        let remaining_bytes = writer.total_bytes();
+        Ok((SnapshotPieces { view, writer, ready: Bytes::new(), remaining_bytes, _permit: permit }, recorder))
     }
 }
 
@@ -62,10 +71,13 @@ impl Iterator for SnapshotPieces {
 
     fn next(&mut self) -> Option<Self::Item> {
         while self.ready.is_empty() {
-            let part = self.view.query(|state| self.writer.next_part(state)).map_err(io::Error::other);
-            match part.and_then(|part| Ok(part?)).transpose()? {
-                Ok(part) => self.ready = part,
-                Err(error) => return Some(Err(error)),
+            // The writer notices an unreadable value itself, and a part that it has returned must not be discarded.
+            let mut part = Ok(None);
+            let read = self.view.query(|state| part = self.writer.next_part(state));
+            match (part, read) {
+                (Ok(part), _) => self.ready = part?,
+                (Err(_), Err(cause)) => return Some(Err(io::Error::other(cause))),
+                (Err(error), Ok(())) => return Some(Err(error.into())),
             }
         }
         let bytes = self.ready.split_to(CODEC.snapshot_piece_bytes_max.limit(self.ready.len()));

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate::{MissingPeer, NodeId, NodeStatus};
 use quorate_core::Membership;
 use quorate_kv::{Alarm, LastBackup};
+use serde::{Deserialize, Serialize};
 
 use super::response::SyncStatus;
 use crate::service::host::{CertValidity, VolumeSpace};
@@ -65,6 +66,7 @@ pub(super) struct MemberFacts {
     pub(super) pause: Duration,
     /// What a lack of memory has recently done to clients.
     pub(super) memory_shortage: Option<String>,
+    pub(super) corruption: Option<Corruption>,
     pub(super) is_full: bool,
     pub(super) is_too_slow: bool,
     /// Whether the member failed to apply in time what was committed at the query.
@@ -79,6 +81,17 @@ pub(super) struct MemberFacts {
     pub(super) unreachable_peers: Vec<NodeId>,
     /// Why the member serves no clients.
     pub(super) unready: Option<String>,
+}
+
+/// A member's corrupt values for which no peer has supplied a copy.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Corruption {
+    pub(super) values: usize,
+    /// The most serious of them, which the other fields describe. `None` if the caller may not learn of every key.
+    pub(super) name: Option<String>,
+    pub(super) is_lost: bool,
+    pub(super) blocks_apply: bool,
 }
 
 impl MemberFacts {

@@ -23,7 +23,8 @@ pub(super) fn of(facts: &ClusterFacts) -> Vec<HealthFinding> {
             "Start the other nodes of its cluster. If they run, add it with `quorate member add NAME PEER_ADDR`.";
         return vec![finding(Down, format!("{} is not a member of a cluster: {why}.", facts.node), step)];
     }
-    let mut all: Vec<_> = quorum(facts).into_iter().collect();
+    let mut all: Vec<_> = facts.members.iter().filter_map(|member| corruption(facts, member)).collect();
+    all.extend(quorum(facts));
     all.extend(facts.members.iter().filter_map(|member| member_finding(facts, member)));
     all.extend(facts.members.iter().filter_map(|member| also_slow_disk(facts, member)));
     all.extend(facts.members.iter().filter_map(|member| broken_links(facts, member)));
@@ -212,6 +213,26 @@ fn member_finding(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFi
     } else {
         finding(Degraded, reason, step)
     })
+}
+
+fn corruption(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFinding> {
+    let corruption = member.corruption.as_ref()?;
+    let node = &member.name;
+    let value = corruption.name.as_deref().unwrap_or("a value, whose key only root can see,");
+    let others = match corruption.values {
+        0 | 1 => String::new(),
+        values => format!(" It has {values} such values."),
+    };
+    let (state, step) = if corruption.is_lost {
+        let step = "See \"A value is lost\" in the manual, and check with `quorate status`.";
+        ("no member has a good copy", step)
+    } else {
+        ("a member that may have a good copy does not respond", "Start all members, and check with `quorate status`.")
+    };
+    let effect = if corruption.blocks_apply { "It applies no writes" } else { "Requests that need the value fail" };
+    let is_blocked = |voter: &MemberFacts| voter.corruption.as_ref().is_some_and(|it| it.blocks_apply);
+    let verdict = if facts.has_quorum(|voter| !is_blocked(voter)) { AtRisk } else { Down };
+    Some(finding(verdict, format!("At {node}, {value} is corrupt, and {state}. {effect}.{others}"), step))
 }
 
 fn broken_links(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFinding> {

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use openraft_rt::AsyncRuntime;
-use quorate::inside::{FanoutError, Runtime};
+use quorate::inside::{FanoutError, Runtime, UnrepairedValue};
 use quorate::{ClusterStatus, Consistency, DiskLatency, MemberStatus, NodeId, NodeStatus, PeerMetrics};
 use quorate_core::{Observation, classify};
 use quorate_kv::{LastBackup, MemberRegistry};
 use serde::{Deserialize, Serialize};
 
-use super::facts::{ClusterFacts, MemberFacts, OLDER_VERSION};
+use super::facts::{ClusterFacts, Corruption, MemberFacts, OLDER_VERSION};
 use super::response::SyncStatus;
 use crate::service::Service;
 use crate::service::cluster::{FanoutTopic, MemberResponse};
@@ -46,6 +47,8 @@ pub(super) struct MemberReport {
     pause_us: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     memory_shortage: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    corruption: Option<Corruption>,
     is_full: bool,
     space: Option<VolumeSpace>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -109,10 +112,24 @@ impl Service {
             stalled_peers: disks.filter(|(_, sync)| sync.stalled).collect(),
             pause_us: micros(metrics.longest_pause),
             memory_shortage: self.memory().pool().recent_shortage(),
+            corruption: self.corruption(),
             is_full: self.node.disk_full(),
             space,
             certificates,
         }
+    }
+
+    fn corruption(&self) -> Option<Corruption> {
+        let unrepaired = self.node.unrepaired_values();
+        let values = unrepaired.len();
+        let UnrepairedValue { name, is_lost, blocks_apply } = unrepaired.into_iter().next()?;
+        Some(Corruption { values, name: Some(name), is_lost, blocks_apply })
+    }
+
+    /// Whether the caller is root in this node's state. A stale read never waits.
+    fn is_root(&self) -> bool {
+        let Some(Ok(view)) = self.node.read(Consistency::Stale).now_or_never() else { return false };
+        self.permissions(&view).is_ok_and(|permissions| permissions.root().is_ok())
     }
 
     /// For a member that was not queried, the facts come from pings.
@@ -140,6 +157,9 @@ impl Service {
             let id = member.id;
             let has_diverged = if is_outlier { id == cluster.node_id } else { cluster.differ.contains(&id) };
             members.push(MemberFacts { has_diverged, ..reports.member(member, &cluster) });
+        }
+        for corruption in members.iter_mut().filter_map(|member| member.corruption.as_mut()) {
+            corruption.name.take_if(|_| !self.is_root());
         }
         members.sort_by(|a, b| a.name.cmp(&b.name));
         let not_member = (!membership.members.contains_key(&cluster.node_id))
@@ -275,6 +295,7 @@ impl MemberReports {
             round_trips_us: round_trips.map(|(peer, round_trip_us)| (NodeId(*peer), *round_trip_us)).collect(),
             pause: Duration::from_micros(report.map_or(0, |report| report.pause_us)),
             memory_shortage: report.and_then(|report| report.memory_shortage.clone()),
+            corruption: report.and_then(|report| report.corruption.clone()),
             is_indirect: self.is_indirect(id),
             is_full: report.map_or_else(|| cluster.disk_full.contains(&id), |report| report.is_full),
             is_too_slow: cluster.too_slow.contains(&id),

@@ -49,6 +49,7 @@ fn cluster(words: &str) -> ClusterFacts {
             }),
             round_trips_us: BTreeMap::new(),
             pause: Duration::from_millis(if has('p') { 450 } else { 5 }),
+            corruption: None,
             memory_shortage: has('M').then(|| "requests wait".to_owned()),
             is_indirect: has('i'),
             is_full: has('F'),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate::{Bytes, Consistency, View, Work};
+use quorate::{Bytes, Consistency, ReadError, Reason, View, Work};
 use quorate_core::StateRef;
 use quorate_kv::api::{DeleteRangeRequest, DeleteRangeResponse, Request, Response, TxnRequest, TxnResponse};
 use quorate_kv::{KeyRange, KvCommand, KvError, ListPage, Listing, PutCommand, Reserve, StoredValue};
@@ -114,9 +114,10 @@ impl Service {
         let found = view.query(|state| {
             let found = quorate_kv::stored_within(state, key, None, &mut |bytes| memory.try_grow(with_encoding(bytes)));
             found.map(|found| (quorate_kv::revision(state), found))
-        })?;
-        if found != Err(KvError::TooLarge) {
-            return Ok(Reserved { value: found?, memory: Some(memory) });
+        });
+        // A scan can wait, for memory or for a repair.
+        if !matches!(found, Ok(Err(KvError::TooLarge)) | Err(ReadError(Reason::Corrupt(_)))) {
+            return Ok(Reserved { value: found??, memory: Some(memory) });
         }
         let range = KeyRange::Key(key.clone());
         let key = key.clone();

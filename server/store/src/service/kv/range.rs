@@ -3,7 +3,7 @@
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use prost::Message as _;
-use quorate::{Bytes, Consistency, StateRef, View, Work};
+use quorate::{Bytes, Consistency, ReadError, Reason, StateRef, View, Work};
 use quorate_kv::api::{RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget};
 use quorate_kv::{KeyRange, KvError, MeasuredRange, RangeStream, RemainingCount, Reserve};
 use tokio::sync::OwnedSemaphorePermit;
@@ -64,17 +64,17 @@ impl Service {
         Box::pin(self.scan_range(view, request, key_range, whole_bytes_max)).await
     }
 
-    /// Reads one current key without a scan; `None` if that needs waiting for memory.
+    /// Reads one current key without a scan; `None` if that needs waiting, for memory or for a repair.
     fn try_get(&self, view: &View, request: &RangeRequest) -> Result<Option<Reserved<RangeResponse>>> {
         let header = Some(self.header_of(view)?);
         let mut memory = self.memory().empty(MemoryKind::Responses);
         let found = view.query(|state| {
             quorate_kv::check_readable(state)?;
             quorate_kv::range_within(state, request, &mut |bytes| memory.try_grow(with_encoding(bytes)))
-        })?;
+        });
         match found {
-            Err(KvError::TooLarge) => Ok(None),
-            found => Ok(Some(Reserved { value: RangeResponse { header, ..found? }, memory: Some(memory) })),
+            Ok(Err(KvError::TooLarge)) | Err(ReadError(Reason::Corrupt(_))) => Ok(None),
+            found => Ok(Some(Reserved { value: RangeResponse { header, ..found?? }, memory: Some(memory) })),
         }
     }
 

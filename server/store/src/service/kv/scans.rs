@@ -15,6 +15,8 @@
 //! A view pins layers of the store in memory. So a read that waits, for memory or for a thread, drops its view, and
 //! continues in the node's newest state. That state is at least as recent, so the read keeps its consistency.
 //! Only a read that its caller ties to one state keeps its view.
+//!
+//! A read that meets a corrupt value waits for its repair, and restarts.
 
 use std::any::Any;
 use std::pin::pin;
@@ -64,18 +66,19 @@ pub(crate) struct ScanView {
     /// `None` while the scan waits.
     view: Option<View>,
     is_pinned: bool,
+    has_met_lost_value: bool,
 }
 
 impl From<View> for ScanView {
     fn from(view: View) -> Self {
-        Self { view: Some(view), is_pinned: false }
+        Self { view: Some(view), is_pinned: false, has_met_lost_value: false }
     }
 }
 
 impl ScanView {
     /// For a read that no later state can serve.
     pub(crate) fn pinned(view: &View) -> Self {
-        Self { view: Some(view.clone()), is_pinned: true }
+        Self { view: Some(view.clone()), is_pinned: true, has_met_lost_value: false }
     }
 
     fn release(&mut self) {
@@ -90,6 +93,19 @@ impl ScanView {
             None => store.node.read(Consistency::Stale).await?,
         };
         Ok(self.view.insert(view))
+    }
+
+    /// Waits until a read that has failed with `error` may restart. If its value is not repaired, it gets one try in
+    /// the newest state, which may no longer have that value.
+    async fn recover(&mut self, store: &Service, error: ReadError) -> Result<(), ReadError> {
+        let view = self.get(store).await?.clone();
+        let Err(error) = view.wait_for_repair(error).await else { return Ok(()) };
+        let is_corrupt = matches!(error.0, Reason::Corrupt(_));
+        if !is_corrupt || self.is_pinned || std::mem::replace(&mut self.has_met_lost_value, true) {
+            return Err(error);
+        }
+        self.release();
+        Ok(())
     }
 }
 
@@ -232,9 +248,17 @@ impl Service {
     pub(crate) async fn full_scan<T: Send + 'static>(
         &self,
         view: View,
-        read: impl FnOnce(&View, &dyn StateRef) -> T + Send + 'static,
+        read: impl Fn(&View, &dyn StateRef) -> T + Send + Sync + 'static,
     ) -> Result<T, ReadError> {
-        self.on_thread(&self.scans.full, &mut view.into(), |view| view.query(|state| read(view, state))).await
+        let mut view = ScanView::from(view);
+        let read = Arc::new(read);
+        loop {
+            let read = read.clone();
+            match self.on_thread(&self.scans.full, &mut view, move |view| view.query(|state| read(view, state))).await {
+                Ok(found) => return Ok(found),
+                Err(error) => view.recover(self, error).await?,
+            }
+        }
     }
 
     /// Returns the result and the stage that found it; `None` beyond the limit of tombstones.
@@ -250,13 +274,21 @@ impl Service {
         let mut restarts = 0;
         loop {
             let attempt = if stage == Stage::Inline {
-                scan.attempt(view.get(self).await?, Some(budgets.step), memory)?
+                scan.attempt(view.get(self).await?, Some(budgets.step), memory)
             } else {
                 let is_short = stage == Stage::Short;
                 let limiter = if is_short { &self.scans.short } else { &self.scans.long };
                 let limit = is_short.then(|| budgets.short_scan());
                 let scan = scan.clone();
-                Box::pin(self.on_thread(limiter, &mut view, move |view| scan.attempt(view, limit, memory))).await?
+                Box::pin(self.on_thread(limiter, &mut view, move |view| scan.attempt(view, limit, memory))).await
+            };
+            let attempt = match attempt {
+                Ok(attempt) => attempt,
+                Err(error) => {
+                    Box::pin(view.recover(self, error)).await?;
+                    memory = self.memory().empty(MemoryKind::Responses);
+                    continue;
+                }
             };
             memory = match attempt {
                 Attempt::Finished(found) => return Ok(Some((found?, stage))),

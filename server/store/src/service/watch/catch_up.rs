@@ -135,7 +135,9 @@ impl CatchUpScan {
 
     /// Returns whether the state could be read.
     fn step(&mut self, view: &View, limit: Work) -> bool {
+        let position = self.matcher.position();
         if view.query(|state| self.matcher.advance(state, limit, None)).is_err() {
+            self.matcher.match_all_since(position);
             return false;
         }
         let up_to = self.matcher.deliver(true);

@@ -177,6 +177,25 @@ impl Matcher {
         self.position >= end
     }
 
+    /// Follows an [`advance`](Self::advance) from `start` whose query has failed. A corrupt value may have hidden a
+    /// change, and the events are not cached. So every watcher reads these changes from the history itself, where it
+    /// can wait for the repair, and fails only if it needs a lost value.
+    pub(super) fn match_all_since(&mut self, start: Revision) {
+        if self.position <= start {
+            return;
+        }
+        probe!("watch: the matcher meets a corrupt value");
+        for (name, group) in &mut self.groups {
+            let mut all = ChangeRun { first: start, ..ChangeRun::between(0, self.position) };
+            for run in group.runs.drain(..) {
+                all.first = all.first.min(run.first);
+                all.extend(run);
+            }
+            group.touch(*name, &mut self.touched);
+            group.runs.push(all);
+        }
+    }
+
     /// Adds a run to the matching groups. Returns whether any of them wants previous values; `None` if none matches.
     fn record(&mut self, meter: &Meter<'_, '_>, keys: &KeyRange, kind: EventType, run: ChangeRun) -> Option<bool> {
         self.changes += 1;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use openraft_rt::{AsyncRuntime, Instant, Select3};
 use quorate::inside::{Moment, Runtime};
-use quorate::{Consistency, ReadError, StateRef, View, Work};
+use quorate::{Consistency, ReadError, Reason, StateRef, View, Work};
 use quorate_core::probe;
 use quorate_kv::auth::AuthStatus;
 
@@ -246,7 +246,7 @@ async fn run(store: Service) {
     let mut leaderless = 0;
     let mut poll_at = Moment::now() + LEADER_POLL_INTERVAL;
     loop {
-        // A failed read is retried at the next change. A node whose store is corrupt stops.
+        // A failed read is retried at the next change. A node whose index is corrupt stops.
         let stepped = dispatcher.step(&store).await;
         if stepped == Ok(false) {
             Runtime::yield_now().await;
@@ -297,12 +297,21 @@ impl Dispatcher {
         // The term in a response must not be older than its events. An error recurs in the query below.
         drop(store.observe_cutover(&view));
         let mut events = Vec::new();
-        let (is_done, auth_revision) = view.query(|state| {
+        let position = self.matcher.position();
+        let matched = view.query(|state| {
             let is_drained = self.run_commands(hub, quorate_kv::revision(state), step);
             self.unpark(state);
             let is_matched = self.matcher.advance(state, store.options().budgets.matching(), Some(&mut events));
             (is_matched && is_drained, AuthStatus::read(state).revision)
-        })?;
+        });
+        let (is_done, auth_revision) = match matched {
+            Err(ReadError(Reason::Corrupt(_))) if self.matcher.position() > position => {
+                // The next step delivers these runs.
+                self.matcher.match_all_since(position);
+                return Ok(false);
+            }
+            matched => matched?,
+        };
         if hub.auth_revision.fetch_max(auth_revision, SeqCst) < auth_revision {
             hub.notify_all();
         }

@@ -1,0 +1,54 @@
+//! Verifies a store's files on the disk itself, in steps: the page cache may hide their corruption for months.
+
+use std::ops::Bound::{Excluded, Unbounded};
+
+use bytes::Bytes;
+use quorate_core::store_file::BLOCK_BYTES;
+
+use super::layer::ROW_BYTES;
+use super::tail_origin::TailOrigin;
+use super::view::StoreView;
+use super::{Result, StoreError};
+use crate::tuning::storage::SCRUB;
+
+/// The result of one step over the values.
+pub(crate) struct ScrubbedValues {
+    /// The last stored key that was verified; `None` if no row is left.
+    pub(crate) last_key: Option<Bytes>,
+    /// The size of the verified tails.
+    pub(crate) bytes: u64,
+    /// What the step has cost the disk, which reads whole blocks, and the CPU.
+    pub(crate) cost_bytes: u64,
+}
+
+impl StoreView {
+    /// Verifies the durable values after a stored key, and reports corrupt ones for repair. Blocks.
+    ///
+    /// # Errors
+    /// The store has failed.
+    pub(crate) fn scrub_values(&self, after: Option<&[u8]>) -> Result<ScrubbedValues> {
+        let hooks = self.hooks();
+        let mut step = ScrubbedValues { last_key: None, bytes: 0, cost_bytes: 0 };
+        for pair in self.base.rows(after.map_or(Unbounded, Excluded), Unbounded) {
+            let (key, row) = pair.inspect_err(|error| hooks.record_error(error))?;
+            step.cost_bytes += ROW_BYTES;
+            if let Some(tail) = &row.tail {
+                tail.drop_cached();
+                match hooks.read_tail(tail, || TailOrigin::new(&key, &row.head)) {
+                    Ok(_) | Err(StoreError::CorruptValue(_)) => {}
+                    Err(error) => {
+                        hooks.record_error(&error);
+                        return Err(error);
+                    }
+                }
+                step.bytes += u64::from(tail.extent.len);
+                step.cost_bytes += u64::from(tail.extent.len).max(BLOCK_BYTES as u64);
+            }
+            if SCRUB.step_bytes.is_reached_by(step.cost_bytes) {
+                step.last_key = Some(key);
+                break;
+            }
+        }
+        Ok(step)
+    }
+}

@@ -1,0 +1,83 @@
+//! Requests that meet a corrupt value succeed with a peer's copy. Without one, only they fail.
+
+use std::fs;
+use std::os::unix::fs::FileExt;
+
+use e2e::{Cluster, DEADLINE, Node, eventually, http};
+
+fn send(node: &Node, method: &str, path: &str) -> http::Response {
+    let body = (method == "POST").then_some(&b"{}"[..]);
+    http::Client::new(node.api_port, DEADLINE).send(method, path, body).expect("a response")
+}
+
+fn value(letter: u8) -> String {
+    format!("\"{}\"", char::from(letter).to_string().repeat(4_000))
+}
+
+/// Flips a bit of the value that consists of this letter.
+fn corrupt(node: &Node, letter: u8) {
+    for entry in fs::read_dir(node.data_dir.join("store")).expect("a store") {
+        let path = entry.expect("an entry").path();
+        let Some(bytes) = fs::read(&path).ok().filter(|_| path.extension().is_none()) else { continue };
+        if let Some(at) = bytes.windows(1_000).position(|run| run == [letter; 1_000]) {
+            let file = fs::File::options().write(true).open(&path).expect("writable");
+            return file.write_all_at(&[letter ^ 1], at as u64 + 500).expect("writable");
+        }
+    }
+    panic!("no value file has the value");
+}
+
+/// Each key of `letters` is in a value file of every node.
+fn with_values(test: &str, size: usize, letters: &[u8]) -> Cluster {
+    let cluster = Cluster::started(test, size);
+    for letter in letters {
+        cluster.put(0, &char::from(*letter).to_string(), &value(*letter));
+    }
+    for node in &cluster.nodes {
+        assert_eq!(send(node, "GET", "/kv/a").status, 200);
+        assert_eq!(send(node, "POST", "/v3/maintenance/defragment").status, 200);
+    }
+    cluster
+}
+
+#[test]
+fn every_kind_of_read_succeeds_on_a_corrupt_value() {
+    let cluster = with_values("corrupt-values", 3, b"abcde");
+    let node = &cluster.nodes[0];
+    let hash = |node: &Node| send(node, "POST", "/v3/maintenance/hashkv").json()["hash"].as_u64().expect("a hash");
+    let read_after_corrupting = |letter, path| {
+        corrupt(node, letter);
+        let response = send(node, "GET", path);
+        assert_eq!(response.status, 200, "{path}");
+        let is_whole = response.body.windows(4_000).any(|run| run == [letter; 4_000]);
+        assert!(is_whole, "{path}");
+        // The next value is corrupted in the file that remains.
+        assert_eq!(send(node, "POST", "/v3/maintenance/defragment").status, 200);
+    };
+    read_after_corrupting(b'a', "/kv/a");
+    read_after_corrupting(b'b', "/kv");
+    read_after_corrupting(b'c', "/cluster/snapshot");
+    read_after_corrupting(b'd', "/cluster/snapshot?format=etcd");
+    corrupt(node, b'e');
+    assert_eq!(hash(node), hash(&cluster.nodes[1]));
+    assert!(send(node, "GET", "/metrics").text().contains("\nquorate_values_repaired_total 5\n"));
+}
+
+#[test]
+fn status_names_a_value_whose_good_copies_are_unreachable() {
+    let mut cluster = with_values("unreachable-copy", 3, b"ab");
+    cluster.nodes[2].kill();
+    cluster.wait_leader();
+    corrupt(&cluster.nodes[0], b'b');
+    corrupt(&cluster.nodes[1], b'b');
+    let failed = send(&cluster.nodes[0], "GET", "/kv/b");
+    assert!(failed.status == 500 && failed.text().contains(r#"key \"b\" at revision "#), "{}", failed.text());
+    assert_eq!(send(&cluster.nodes[0], "GET", "/kv/a").status, 200);
+    let health = send(&cluster.nodes[1], "GET", "/cluster/health").text().to_string();
+    assert!(health.contains(r#"key \"b\""#) && health.contains("may have a good copy does not respond"), "{health}");
+    cluster.start(2);
+    eventually("the copy arrives", DEADLINE, || {
+        let response = send(&cluster.nodes[0], "GET", "/kv/b");
+        if response.status == 200 { Ok(()) } else { Err(response.text().to_string()) }
+    });
+}
