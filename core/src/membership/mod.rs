@@ -7,6 +7,7 @@
 //! | add | the node is already a member | done |
 //! | | no member has its name | add a learner |
 //! | | its namesakes are unreachable, and learners or in memory | add a learner that replaces them |
+//! | | it [asks to replace](LOST_NAMESAKE) an unreachable voter at its address | the same, one at a time |
 //! | | any other member has its name | reject: the name is taken |
 //! | remove | a learner | remove its record |
 //! | | the last voter | reject |
@@ -21,6 +22,7 @@
 //! A replaced learner leaves at once. A replaced voter counts until its successor has caught up and the joint change is
 //! committed. So a lost minority can be replaced, but a lost majority cannot.
 
+pub mod backoff;
 pub mod correction;
 pub mod retry;
 
@@ -37,6 +39,10 @@ pub use crate::compat::membership::*;
 
 /// A learner has caught up when it lacks at most this many entries.
 pub const CAUGHT_UP_ENTRIES: u64 = MEMBERSHIP.caught_up_entries.default;
+
+/// As [`Member::replaces`] of a request to join: the node asks to replace the voter with its name, whose id it has lost
+/// with its disk. No node has this id.
+pub const LOST_NAMESAKE: NodeId = NodeId(0);
 
 /// The leader's view of one member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -63,7 +69,7 @@ pub enum Change {
     Add {
         /// The node's id.
         id: NodeId,
-        /// The record that the node submitted. [`Member::replaces`] is decided here.
+        /// The record that the node submitted. [`Member::replaces`] is decided here: see [`LOST_NAMESAKE`].
         member: Member,
     },
     /// A member leaves.
@@ -248,12 +254,12 @@ impl LeaderView<'_> {
         let name = &member.name;
         for (other_id, other) in members {
             // No quorum depends on a learner, so a lost one is replaced without being removed first.
-            if other.name == *name && !other.in_memory && self.membership.is_voter(*other_id) {
-                let text = format!(
-                    "the name {name:?} belongs to member {other_id}; if that node is lost, remove it first, or give \
-                     the new one another name"
-                );
-                return reject(MemberErrorKind::Taken, text);
+            if other.name == *name
+                && !other.in_memory
+                && self.membership.is_voter(*other_id)
+                && let Some(rejection) = self.reject_replacement(&member, *other_id, other)
+            {
+                return rejection;
             }
             if !self.progress(*other_id).reachable {
                 continue;
@@ -273,6 +279,32 @@ impl LeaderView<'_> {
         member.replaces = old.first().map(|(id, _)| **id);
         let drop = drop.into_iter().map(|(id, _)| *id).collect();
         ChangeDecision::Propose(Proposal::Members { set: BTreeMap::from([(id, member)]), drop })
+    }
+
+    /// Rejects a node with the name of a voter that has a disk, unless it may replace that voter once that is silent.
+    fn reject_replacement(self, member: &Member, old_id: NodeId, old: &Member) -> Option<ChangeDecision> {
+        let name = &member.name;
+        let taken = |why: &str| {
+            let text = format!(
+                "the name {name:?} belongs to member {old_id}{why}; if that node is lost, remove it first, or give the \
+                 new one another name"
+            );
+            Some(reject(MemberErrorKind::Taken, text))
+        };
+        if member.replaces != Some(LOST_NAMESAKE) || member.in_memory {
+            return taken("");
+        }
+        // A copied configuration has the name, too. But only the machine that took the member's place has its address.
+        if !old.peer_addrs.iter().any(|addr| member.peer_addrs.contains(addr)) {
+            return taken(", which has another address");
+        }
+        // A replacement that has fallen silent must not block the others.
+        let is_catching_up = |(id, other): &(&NodeId, &Member)| {
+            let replaces_voter = other.replaces.is_some_and(|replaced| self.membership.is_voter(replaced));
+            replaces_voter && other.name != *name && self.progress(**id).reachable
+        };
+        let (_, other) = self.membership.members.iter().find(is_catching_up)?;
+        Some(reject(MemberErrorKind::Conflict, format!("the replacement of {:?} has to finish first", other.name)))
     }
 
     fn remove(self, id: NodeId, member: &Member, force: bool) -> ChangeDecision {

@@ -300,3 +300,27 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_voter_with_a_disk_is_replaced_only_on_request_at_its_address_when_silent_and_one_at_a_time() {
+    let asking = |name| Member { replaces: Some(LOST_NAMESAKE), ..named(name) };
+    let successor = |name, old| Member { replaces: Some(NodeId(old)), ..named(name) };
+    let voters = ["a", "b", "c", "d", "e"].map(named);
+    let membership = cluster(&voters, 5);
+    let two_lost = [READY, READY, READY, LOST, LOST];
+    assert_eq!(decide(&membership, &two_lost, add(9, asking("e"))), members(&[(9, successor("e", 5))], &[]));
+    let elsewhere = Member { peer_addrs: vec!["other:2380".to_owned()], ..asking("e") };
+    for member in [named("e"), elsewhere, Member { in_memory: true, ..asking("e") }] {
+        assert_eq!(rejected(decide(&membership, &two_lost, add(9, member))), MemberErrorKind::Taken);
+    }
+    assert_eq!(rejected(decide(&membership, &[READY; 5], add(9, asking("e")))), MemberErrorKind::Conflict);
+
+    let replacing = cluster(&[&voters[..], &[successor("e", 5)]].concat(), 5);
+    let with_successor = |state| [&two_lost[..], &[state]].concat();
+    assert_eq!(rejected(decide(&replacing, &with_successor(READY), add(9, asking("d")))), MemberErrorKind::Conflict);
+    assert_eq!(decide(&replacing, &with_successor(LOST), add(9, asking("d"))), members(&[(9, successor("d", 4))], &[]));
+    assert_eq!(
+        decide(&replacing, &with_successor(LOST), add(9, asking("e"))),
+        members(&[(9, successor("e", 5))], &[6])
+    );
+}

@@ -118,6 +118,13 @@ pub struct NodeConfig {
     /// The setting takes effect once: later starts with it change nothing, even after others have joined. A start
     /// without the setting re-arms it.
     pub force_new_cluster: bool,
+    /// Lets a node without data replace the voter that has its name and one of its addresses, as after the loss of its
+    /// volume. The node gets a new id, catches up as a learner, and takes that voter's place in one change. This needs
+    /// a quorum of the other voters, and the token of the cluster. Default `false`: such a node stops.
+    ///
+    /// Such a node bootstraps a cluster only together with all other initial members. Otherwise two nodes that have
+    /// lost their volumes could form an empty cluster while the third is unreachable.
+    pub replace_lost_member: bool,
     /// Heartbeats and elections.
     pub timing: Timing,
     /// A leader hands over to a voter with a higher priority, once that has been healthy and caught up for 10 s. Votes
@@ -197,6 +204,7 @@ impl NodeConfig {
             initial_state: InitialState::New,
             join: Vec::new(),
             force_new_cluster: false,
+            replace_lost_member: false,
             timing: Timing::default(),
             leader_priority: 0,
             request_timeout: Duration::from_secs(5),

@@ -21,6 +21,7 @@ mod force;
 mod host;
 mod isolation;
 mod logged;
+mod lost_volume;
 mod members;
 mod other_clusters;
 mod ports;

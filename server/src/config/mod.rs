@@ -124,6 +124,7 @@ pub struct ServerConfig {
     pub(crate) memory_limit_bytes: Option<u64>,
     pub(crate) timing: Timing,
     pub(crate) leader_priority: i32,
+    pub(crate) replace_lost_member: bool,
     pub(crate) log_level: LogLevel,
     pub(crate) log_format: LogFormat,
     pub(crate) log_outputs: BTreeSet<LogOutput>,
@@ -275,6 +276,7 @@ impl ServerConfig {
         config.scrub_bytes_per_second = self.scrub_bytes_per_second;
         config.timing = self.timing;
         config.leader_priority = self.leader_priority;
+        config.replace_lost_member = self.replace_lost_member;
         config
     }
 }

@@ -15,6 +15,7 @@ use quorate_core::bootstrap::{
     BootstrapError, BootstrapRecord, PROMISE_FILE_NAME, Promise, RESTORED_FILE_NAME, RestoredCopy,
 };
 use quorate_core::log::format::LogIdentity;
+use quorate_core::membership::LOST_NAMESAKE;
 use quorate_core::wire::{MemberAction, MemberDone, MemberErrorKind, Reason, Request, Response, WriteError};
 use quorate_core::{ClusterId, LogId, probe};
 use tracing::Level;
@@ -92,8 +93,9 @@ impl ClusterFormation {
     }
 
     pub(crate) fn join_request(&self) -> Request {
-        let member = announced_member(lock(&self.announcement).clone());
         let config = &self.ctx.config;
+        let mut member = announced_member(lock(&self.announcement).clone());
+        member.replaces = config.replace_lost_member.then_some(LOST_NAMESAKE);
         let listed_as = if config.join.is_empty() && !config.begins_alone {
             config.initial_cluster.members.get(&config.name).unwrap_or(&config.peer_addrs).clone()
         } else {

@@ -14,6 +14,7 @@ use quorate_core::wire::MemberErrorKind::{Conflict, NotFound, OtherToken, Unreac
 use quorate_core::wire::{MemberAction, MemberDone, MemberRequest, Reason, Request, WriteError};
 use quorate_core::{LogId, Member, Membership, NodeId, probe};
 
+use super::replacement::replaced_voter;
 use super::{ChangeAttempt, ChangeResult, MemberChangeError, MemberChanges, rejected};
 use crate::node::cluster::announced_member;
 use crate::node::leadership::ChangeOrigin;
@@ -99,14 +100,15 @@ impl MemberChanges {
         };
         let cluster = self.ctx.identity.cluster();
         // A member that has just died must not count towards a quorum, and a live member must not be replaced.
-        let (reachable_ids, is_outdated) = match action {
-            MemberAction::Moved { .. } => (None, false),
+        let (reachable_ids, joiner) = match action {
+            MemberAction::Moved { .. } => (None, None),
             MemberAction::Join { id, member, .. } => {
                 let (ids, joiner) = futures_util::join!(self.peers.reachable_members(), self.probe_joiner(*id, member));
-                (Some(ids), joiner?.cluster != 0)
+                (Some(ids), Some(joiner?))
             }
-            _ => (Some(self.peers.reachable_members().await), false),
+            _ => (Some(self.peers.reachable_members().await), None),
         };
+        let is_outdated = joiner.as_ref().is_some_and(|joiner| joiner.cluster != 0);
         loop {
             let Some(mut seen) = self.member_view() else { return Ok(AttemptResult::Retry(Reason::NoLeader)) };
             if let Some(reachable_ids) = &reachable_ids {
@@ -132,6 +134,10 @@ impl MemberChanges {
                 ChangeDecision::Wait if seen.committed => Some(Proposal::Finish),
                 ChangeDecision::Wait => None,
             };
+            let replacement = joiner.as_ref().zip(replaced_voter(proposal.as_ref(), &seen.membership));
+            if let Some((joiner, old)) = replacement {
+                self.check_replacement(joiner, old).await?;
+            }
             let finishes = matches!(proposal, Some(Proposal::Finish));
             let proposed = match proposal {
                 Some(proposal) => self.propose_members(&proposal, seen.at, time_left(deadline)).await,
@@ -140,6 +146,9 @@ impl MemberChanges {
             match proposed {
                 ConfChangeResult::Committed(_) if finishes => {}
                 ConfChangeResult::Committed(at) => {
+                    if let Some((joiner, _)) = replacement {
+                        self.record_replacement(joiner);
+                    }
                     if matches!(action, MemberAction::Add { .. }) {
                         // Sent once here; `reconcile` retries.
                         self.send_admit(node, at).await;
@@ -156,7 +165,7 @@ impl MemberChanges {
 
     /// Returns a joiner's current announcement. The joiner may have exited since its request; admitting it would then
     /// block the node that replaces it.
-    async fn probe_joiner(&self, id: NodeId, member: &Member) -> ChangeResult<Announcement> {
+    pub(super) async fn probe_joiner(&self, id: NodeId, member: &Member) -> ChangeResult<Announcement> {
         // Dial by address only: the node may have sent an earlier request from another address.
         let target = PeerTarget { node: None, addrs: member.peer_addrs.clone() };
         let why = match self.ctx.ping(&target, self.cluster.own_announcement(), PING_TIMEOUT).await {

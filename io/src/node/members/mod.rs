@@ -3,11 +3,13 @@
 
 mod forward;
 mod leader;
+mod replacement;
 mod self_update;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use quorate_core::membership::backoff::ReplacementBackoff;
 use quorate_core::wire::{
     MemberAction, MemberDone, MemberErrorKind, MemberRequest, MembershipError, NAME_BYTES_MAX, Reason, Response,
     WriteError,
@@ -219,6 +221,7 @@ pub(crate) struct MemberChanges {
     pub(super) reads: Arc<ReadPath>,
     pub(super) writes: Arc<WritePath>,
     pub(super) peers: Arc<PeerProber>,
+    pub(super) replacements: Mutex<ReplacementBackoff>,
 }
 
 impl MemberChanges {

@@ -390,6 +390,7 @@ fn start_mode(config: &NodeConfig, opened: &OpenedStorage) -> Result<StartMode, 
         list.clone_from(&data.list);
     }
     let copy = config.initial_data.as_ref().map(|data| data.copy);
-    let bootstrap = Bootstrap::with_copy(list, announcement, persisted, config.bootstrap_grace, copy)?;
+    let grace = if config.replace_lost_member { TIME_MAX } else { config.bootstrap_grace };
+    let bootstrap = Bootstrap::with_copy(list, announcement, persisted, grace, copy)?;
     Ok(StartMode::Bootstrap(Box::new(bootstrap)))
 }

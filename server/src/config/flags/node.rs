@@ -156,6 +156,10 @@ pub(crate) struct CommonArgs {
           value_parser = clap::value_parser!(u64).range(1..=600_000))]
     election_timeout_max_ms: u64,
 
+    /// Without data, replace the silent member that has this node's name and address
+    #[arg(long, env = "QUORATE_REPLACE_LOST_MEMBER")]
+    replace_lost_member: bool,
+
     /// A leader hands over to a healthy voter with a higher priority; may be negative
     #[arg(long, env = "QUORATE_LEADER_PRIORITY", value_name = "N", default_value_t = 0, allow_negative_numbers = true)]
     leader_priority: i32,
@@ -250,6 +254,7 @@ impl CommonArgs {
             memory_limit_bytes: self.memory_limit_mib.map(|mib| mib << 20),
             timing,
             leader_priority: self.leader_priority,
+            replace_lost_member: self.replace_lost_member,
             log_level: self.log_level,
             log_format: self.log_format,
             log_outputs: [LogOutput::Stderr].into(),
