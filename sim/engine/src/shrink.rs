@@ -241,7 +241,7 @@ fn degradations(plan: &RunPlan) -> Vec<RunPlan> {
 /// Setups with all settings at their defaults, or one of them.
 fn setups(plan: &RunPlan) -> Vec<RunPlan> {
     let usual = NodeSetup::default();
-    let changes: [fn(&mut NodeSetup, &NodeSetup); 25] = [
+    let changes: [fn(&mut NodeSetup, &NodeSetup); 27] = [
         |setup, usual| *setup = usual.clone(),
         |setup, usual| setup.snapshot_every_entries = usual.snapshot_every_entries,
         |setup, usual| setup.keep_entries = usual.keep_entries,
@@ -264,6 +264,8 @@ fn setups(plan: &RunPlan) -> Vec<RunPlan> {
         |setup, usual| setup.upgrades = usual.upgrades,
         |setup, usual| setup.others_join = usual.others_join,
         |setup, usual| setup.repairs = usual.repairs,
+        |setup, usual| setup.values_rot = usual.values_rot,
+        |setup, usual| setup.replaces_lost_members = usual.replaces_lost_members,
         |setup, usual| setup.loses_leader = usual.loses_leader,
         |setup, usual| setup.waits_for_ms = usual.waits_for_ms,
         |setup, usual| setup.leader_priorities = usual.leader_priorities.clone(),

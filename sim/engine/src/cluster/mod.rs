@@ -507,6 +507,13 @@ impl SimCluster {
         }
     }
 
+    /// Lets a machine with an empty disk replace its lost member, and requires that it does.
+    pub(crate) fn let_replace_lost_member(&mut self, index: usize) {
+        self.members[index].config.replace_lost_member = true;
+        self.fault_model.expect_rejoin(self.members[index].machine.node());
+        self.monitor.reached("wiped nodes that had to replace their members");
+    }
+
     /// From now on every node that starts has `--force-new-cluster` set.
     pub fn set_force_flag(&mut self) {
         self.has_force_flag = true;

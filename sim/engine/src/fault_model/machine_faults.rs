@@ -12,6 +12,8 @@ pub(super) struct MachineFaults {
     pub(super) log_corruption: Option<InjectedCorruption>,
     /// Its store is corrupt, or may become so at any time.
     pub(super) has_corrupt_store: bool,
+    /// That corruption concerns only values that have good copies.
+    pub(super) has_only_corrupt_values: bool,
     /// How many corrupt regions of its stores have been repaired.
     pub(super) repaired: usize,
     /// Its last process has finished starting.
@@ -69,6 +71,12 @@ impl MachineFaults {
     pub(super) fn empty_disk(&mut self) {
         *self =
             Self { data: DataState::Lost, repaired: self.repaired, has_started: self.has_started, ..Self::default() };
+    }
+
+    /// Records that any part of the store may be corrupt.
+    pub(super) fn corrupt_store(&mut self) {
+        self.has_corrupt_store = true;
+        self.has_only_corrupt_values = false;
     }
 
     pub(super) fn is_untrusted(&self) -> bool {

@@ -14,7 +14,8 @@
 //!    it under another id. No node relies on its new disk before that.
 //! 5. An in-memory node loses its data with its process.
 //!
-//! The rules for disks that are restored or copied are in `copied_disks.rs`.
+//! The rules for disks that are restored or copied are in `copied_disks.rs`. Single values are exempt from rule 1: see
+//! `values.rs`.
 //!
 //! Crashes, failed writes and full disks are not limited.
 //!
@@ -25,6 +26,7 @@ mod copied_disks;
 mod machine_faults;
 mod regions;
 mod stops;
+mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -152,7 +154,7 @@ impl FaultModel {
         }
         ledger.count("corruptions injected");
         if matches!(place, Place::Store | Place::RunningStore) {
-            ledger.machine(node).has_corrupt_store = true;
+            ledger.machine(node).corrupt_store();
             return Ok(());
         }
         let injected = ledger.machine(node).log_corruption.get_or_insert_default();
@@ -171,7 +173,7 @@ impl FaultModel {
         let may = self.is_cluster_bootstrapped(drives) && !self.is_wiped(node) && self.tolerates(drives, node);
         let mut ledger = self.lock();
         if may {
-            ledger.machine(node).has_corrupt_store = true;
+            ledger.machine(node).corrupt_store();
         } else {
             ledger.count("corruptions skipped by the fault model");
         }

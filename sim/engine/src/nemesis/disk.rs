@@ -50,6 +50,9 @@ impl Nemesis<'_> {
             DiskFault::Wipe { .. } => {
                 if cluster.fault_model.may_wipe(&cluster.drives(), cluster.members[index].machine.node()) {
                     cluster.wipe(index);
+                    if self.plan.setup.replaces_lost_members {
+                        cluster.let_replace_lost_member(index);
+                    }
                     return Some(FaultEnd::Boot(vec![index]));
                 }
                 None
@@ -62,6 +65,10 @@ impl Nemesis<'_> {
                     self.schedule_in(for_ms / 3, FaultEnd::Crash { index, power: false, for_ms: for_ms / 6 });
                 }
                 Some(FaultEnd::DiskSpace(index))
+            }
+            DiskFault::Rot { place: Place::RunningStore, rot: Rot::Bit, pick, .. } if self.plan.setup.values_rot => {
+                corrupt_value(cluster, index, *pick);
+                None
             }
             DiskFault::Rot { place: place @ (Place::RunningLog | Place::RunningStore), rot, pick, .. } => {
                 corrupt(cluster, index, *place, *rot, *pick);
@@ -129,7 +136,17 @@ pub(crate) fn fill(cluster: &mut SimCluster, index: usize, free_bytes: u64) {
 
 fn corrupt(cluster: &SimCluster, index: usize, place: Place, rot: Rot, pick: u64) {
     let node = cluster.members[index].machine.node();
-    let done = cluster.fault_model.corrupt(&cluster.drives(), node, place, rot, pick);
+    trace_corruption(cluster, node, cluster.fault_model.corrupt(&cluster.drives(), node, place, rot, pick));
+}
+
+fn corrupt_value(cluster: &SimCluster, index: usize, pick: u64) {
+    let node = cluster.members[index].machine.node();
+    let Some(live) = cluster.members[index].live() else { return };
+    let done = cluster.fault_model.corrupt_value(&cluster.drives(), node, &live.node.store().view(), pick);
+    trace_corruption(cluster, node, done);
+}
+
+fn trace_corruption(cluster: &SimCluster, node: u32, done: Result<(), &'static str>) {
     let at = global_now();
     let subject = done.err().unwrap_or("done");
     cluster.world.trace().event(Event { at, node, kind: "corruption", subject, numbers: [0, 0], payload: &[] });

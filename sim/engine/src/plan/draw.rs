@@ -87,7 +87,8 @@ impl RunPlan {
         let plan = first_node::draw(&mut SplitMix::labelled(seed, "first node"), plan);
         let plan = maintenance::draw(&mut SplitMix::labelled(seed, "maintenance"), plan);
         let plan = short_log::draw(&mut SplitMix::labelled(seed, "short log"), plan);
-        slow_command::draw_crowd(&mut SplitMix::labelled(seed, "crowds"), plan)
+        let plan = slow_command::draw_crowd(&mut SplitMix::labelled(seed, "crowds"), plan);
+        super::self_repair::draw(&mut SplitMix::labelled(seed, "self-repair"), plan)
     }
 
     /// Adapts the plan to a single node, which has no peer to recover lost data from.

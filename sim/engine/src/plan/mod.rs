@@ -26,6 +26,7 @@ mod incident;
 mod maintenance;
 mod member;
 mod mistake;
+mod self_repair;
 mod short_log;
 mod slow_command;
 mod text;
@@ -160,6 +161,12 @@ pub struct NodeSetup {
     pub memory: bool,
     /// After the healing, operators replace the lost nodes, and the new ones must serve.
     pub repairs: bool,
+    /// A flipped bit in a running store hits a value that has good copies, and may do so on every node.
+    #[serde(skip_serializing_if = "is_false")]
+    pub values_rot: bool,
+    /// A node that has lost its disk replaces its member, and must serve without an operator.
+    #[serde(skip_serializing_if = "is_false")]
+    pub replaces_lost_members: bool,
     /// After the healing, the leader is lost once more, and the others must serve.
     #[serde(skip_serializing_if = "is_false")]
     pub loses_leader: bool,
@@ -576,6 +583,8 @@ impl Default for NodeSetup {
             others_join: false,
             memory: false,
             repairs: false,
+            values_rot: false,
+            replaces_lost_members: false,
             loses_leader: false,
             waits_for_ms: 0,
             leader_priorities: vec![],

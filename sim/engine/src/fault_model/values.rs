@@ -1,0 +1,69 @@
+//! Corruption of single values. A cluster must survive it on all nodes at once, as long as each value has a good copy.
+
+use std::ops::Bound::Unbounded;
+use std::path::Path;
+
+use quorate::inside::store::StoreView;
+use quorate_core::StateRef;
+
+use super::{DATA_DIR, FaultModel};
+use crate::platform::{Corruption, Drive, meter};
+
+impl FaultModel {
+    /// Flips a bit of a value that `view` has in a value file. The checksum of a value selects the one node on which it
+    /// may rot, so all its other copies stay intact.
+    ///
+    /// # Errors
+    /// Why nothing was corrupted.
+    pub(crate) fn corrupt_value(
+        &self,
+        drives: &[Drive],
+        node: u32,
+        view: &StoreView,
+        pick: u64,
+    ) -> Result<(), &'static str> {
+        if !self.is_cluster_bootstrapped(drives) {
+            return Err("the cluster is not bootstrapped yet");
+        }
+        if !self.has_only_corrupt_values(drives) {
+            return Err("another fault may have destroyed the other copies");
+        }
+        let mut extents = Vec::new();
+        meter::unmetered(|| {
+            view.range_values(Unbounded, Unbounded, &mut |_, value| {
+                extents.extend(value.parts().1.and_then(|tail| tail.extent()));
+                true
+            });
+        });
+        extents.retain(|extent| extent.crc % self.initial_members == node - 1);
+        if extents.is_empty() {
+            return Err("no value is eligible for corruption");
+        }
+        let extent = extents[(pick % extents.len() as u64) as usize];
+        let path = Path::new(DATA_DIR).join("store").join(extent.file.name());
+        let offset = u64::from(extent.offset) + (pick >> 32) % u64::from(extent.len);
+        if drives[node as usize - 1].corrupt(&path, offset, Corruption::Flip(pick as u32), true).is_empty() {
+            return Err("nothing changed");
+        }
+        let mut ledger = self.lock();
+        ledger.count("values corrupted");
+        let machine = ledger.machine(node);
+        machine.has_corrupt_store = true;
+        machine.has_only_corrupt_values = true;
+        Ok(())
+    }
+
+    /// Whether all initial members are voters, and no machine has lasting damage other than that of single values.
+    fn has_only_corrupt_values(&self, drives: &[Drive]) -> bool {
+        let mut faulty = self.faulty_with(drives, 0);
+        faulty.remove(&0);
+        let is_damaged = |node: &u32| {
+            let mut ledger = self.lock();
+            let machine = ledger.machine(*node);
+            !machine.has_only_corrupt_values || machine.may_be_excluded()
+        };
+        !faulty.iter().any(is_damaged)
+            && !self.identities.is_leaving()
+            && (1..=self.initial_members).all(|node| self.identities.is_voter(node) && !self.is_wiped(node))
+    }
+}
