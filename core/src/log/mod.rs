@@ -1,5 +1,6 @@
 //! The write-ahead log (WAL) that stores the Raft log, without its I/O: batches ([`mod@format`]), their records
-//! ([`record`]), group commit and the order of writes and syncs ([`writer`]), and crash recovery ([`recovery`]).
+//! ([`record`]), group commit and the order of writes and syncs ([`writer`]), crash recovery ([`recovery`]), and the
+//! verification of a live log ([`scrub`]).
 //!
 //! All records (entries, votes, committed, truncate, purge) form one ordered stream in segment files. They are written
 //! in *flush batches*; batch N+1 is written only after batch N is durable. So after a crash at most the last batch is
@@ -53,6 +54,7 @@ pub mod format;
 pub mod purge;
 pub mod record;
 pub mod recovery;
+pub mod scrub;
 pub mod writer;
 
 pub use recovery::{LogCorruption, Recovered, recover};

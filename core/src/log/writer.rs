@@ -81,6 +81,19 @@ pub struct RecordLocation {
     pub crc: u32,
 }
 
+/// The durable part of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogExtent {
+    /// The identity of the log.
+    pub log: LogIdentity,
+    /// The oldest segment that recovery needs.
+    pub first_segment: u64,
+    /// The segment that is being written.
+    pub last_segment: u64,
+    /// The end of its last batch.
+    pub end: u64,
+}
+
 /// One group commit: perform the steps in order. If all succeed, all records up to and including ticket `through` are
 /// durable. If one fails, the log must never be written again.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -144,6 +157,7 @@ pub struct LogWriter {
     sealed: bool,
     seal_wanted: bool,
     probe_wanted: bool,
+    rotation_wanted: bool,
     in_flight: bool,
 }
 
@@ -184,6 +198,7 @@ impl LogWriter {
             sealed: true,
             seal_wanted: false,
             probe_wanted: false,
+            rotation_wanted: false,
             in_flight: true,
         };
         writer.rotate(0, &mut steps);
@@ -225,6 +240,23 @@ impl LogWriter {
         self.probe_wanted = true;
     }
 
+    /// The part of the log that is durable once the flush in flight, if any, has succeeded.
+    pub fn extent(&self) -> LogExtent {
+        LogExtent { log: self.log, first_segment: self.oldest(), last_segment: self.segment, end: self.offset }
+    }
+
+    /// Stops writing to a segment. It is deleted, with all older ones, once the log is purged up to the returned index;
+    /// `None` if they have no entries.
+    pub fn abandon(&mut self, segment: u64) -> Option<u64> {
+        // Truncated entries are never purged, and would keep their segment until others have taken their indexes.
+        let last = self.base.last.map(|id| id.index);
+        for highest in self.segments.values_mut() {
+            *highest = (*highest).min(last);
+        }
+        self.rotation_wanted |= segment == self.segment || self.first_needed() > self.oldest();
+        self.segments.range(..=segment).filter_map(|(_, highest)| *highest).max()
+    }
+
     /// The next flush; `None` if there is nothing to do, or a flush is in flight.
     pub fn next_batch(&mut self) -> Option<Flush> {
         if self.in_flight {
@@ -234,7 +266,9 @@ impl LogWriter {
         let mut placed = Vec::new();
         let wants_seal = std::mem::take(&mut self.seal_wanted) && !self.sealed;
         let wants_probe = std::mem::take(&mut self.probe_wanted);
-        if !self.queue.is_empty() {
+        if std::mem::take(&mut self.rotation_wanted) {
+            self.rotate(0, &mut steps);
+        } else if !self.queue.is_empty() {
             self.write_data(&mut steps, &mut placed);
         } else if wants_seal {
             self.seal(&mut steps);

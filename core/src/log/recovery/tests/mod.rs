@@ -1,6 +1,7 @@
 //! Recovery of logs that the real writer has written.
 
 mod cases;
+mod scrub;
 
 use bytes::Bytes;
 use proptest::prelude::*;
