@@ -117,6 +117,21 @@ groups:
             Run `quorate backup --stale FILE` at each node, keep the logs, and report it. Then replace the node that
             `quorate member list` names.
 
+      - alert: QuorateCorruptionRemains
+        expr: quorate_corrupt_values + quorate_log_corrupt > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has corrupt data that it cannot repair."
+          action: Run `quorate status`, which names the data and the next step. Start every member that is down.
+
+      - alert: QuorateCorruptionRepaired
+        expr: increase(quorate_values_repaired_total[1h]) + increase(quorate_log_repairs_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has repaired corrupt data within the last hour."
+          action: Run `quorate scrub now`, and check the disk and the memory of that host.
+
       - alert: QuorateDiskFull
         expr: max by (job, member) (quorate_member_disk_full) == 1
         for: 1m

@@ -134,8 +134,8 @@ pub use quorate_core::{
 pub use node::inspect::{Inspection, inspect};
 pub use node::{
     Applied, ClusterStatus, DefragmentError, DiskLatency, Fence, Health, InitialState, Leadership, LeadershipWatch,
-    MemberError, Metrics, MissingPeer, NewMember, Node, NodeConfig, PeerMetrics, RestoreError, Restored, StartError,
-    StopError, Storage, exit_code, restore, restore_with_layout,
+    MemberError, Metrics, MissingPeer, NewMember, Node, NodeConfig, PeerMetrics, RestoreError, Restored, ScrubProgress,
+    StartError, StopError, Storage, exit_code, restore, restore_with_layout,
 };
 pub use platform::security::{PeerMode, PeerToken, TlsFiles};
 pub use raft::config::CompactionConfig;

@@ -138,6 +138,30 @@ impl<M: StateMachine, P: Platform> Node<M, P> {
         self.read_as(Consistency::Stale, |state, _| query(state)).await
     }
 
+    /// Like [`Node::read_at`] or [`Node::read_stale`]. Those run `query` only once, so they fail if it meets a
+    /// [corrupt value](Reason::Corrupt). This method runs it again after the repair.
+    ///
+    /// ```
+    #[doc = include_str!("doctest/counter.txt")]
+    /// let node = Node::start(NodeConfig::in_memory("n1"), Counter).await?;
+    /// node.write(&2).await?;
+    /// let sum = node.read_with_repair(quorate::Consistency::Linearizable, |state, _| SUM.get(state)).await?;
+    /// assert_eq!(sum, Some(2));
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Node::read`].
+    pub async fn read_with_repair<T>(
+        &self,
+        consistency: Consistency,
+        mut query: impl FnMut(&State<'_>, Duration) -> T,
+    ) -> Result<T, ReadError> {
+        let view = self.node.read(consistency).await?;
+        let result = view.query_with_repair(|pairs| typed::query(pairs, |state| query(state, view.now()))).await?;
+        result.map_err(|why| ReadError(Reason::Failed(why)))
+    }
+
     async fn read_as<T>(
         &self,
         consistency: Consistency,

@@ -155,8 +155,8 @@ pub struct NodeConfig {
     pub log: LogConfig,
     /// The state machine's store.
     pub store: StoreConfig,
-    /// The rate at which the scrubber reads the store from the disk, to find corruption before a request does. It
-    /// yields to writes, and begins at most one pass per hour. Default 2 MiB; 0 disables it.
+    /// The rate at which the scrubber reads the log and the store from the disk, to find corruption before a request
+    /// does. It yields to writes, and begins at most one pass per hour. Default 2 MiB; 0 disables it.
     pub scrub_bytes_per_second: u64,
     /// Snapshots and purging.
     pub compaction: CompactionConfig,

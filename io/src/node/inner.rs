@@ -6,7 +6,7 @@ use quorate_core::bootstrap::Announcement;
 
 use super::cluster::ClusterFormation;
 use super::context::NodeContext;
-use super::disk::{LogCompactor, ScrubProgress, SpaceTracker};
+use super::disk::{LogCompactor, Scrubber, SpaceTracker};
 use super::fanout::Fanout;
 use super::leadership::LeaderState;
 use super::lifecycle::Lifecycle;
@@ -43,7 +43,7 @@ pub(crate) struct NodeInner {
     pub(crate) members: Arc<MemberChanges>,
     /// The host application's queries to all members.
     pub(crate) fanout: Fanout,
-    pub(crate) scrub_progress: Mutex<ScrubProgress>,
+    pub(crate) scrubber: Scrubber,
 }
 
 impl NodeInner {
@@ -85,6 +85,7 @@ impl NodeInner {
             replacements: Mutex::default(),
         });
         let fanout = Fanout::new(&ctx);
+        let scrubber = Scrubber::new(&ctx);
         Self {
             ctx,
             life,
@@ -98,7 +99,7 @@ impl NodeInner {
             peers,
             members,
             fanout,
-            scrub_progress: Mutex::default(),
+            scrubber,
         }
     }
 }

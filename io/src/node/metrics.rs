@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use quorate_core::{LogId, NodeId};
 
+use super::disk::ScrubProgress;
 use super::{DiskLatency, Node};
 use crate::platform::Platform;
 use crate::raft::consensus::RaftProgress;
-use crate::sync::lock;
 use crate::sync::timings::Timings;
 
 /// A node's metrics, for any monitoring system. Counters and timings start at zero when the node starts. An index is 0
@@ -57,12 +57,13 @@ pub struct Metrics {
     pub corrupt_values: u64,
     /// Corrupt values for which a good copy was found.
     pub values_repaired: u64,
-    /// The completed passes of the [scrubber](crate::NodeConfig::scrub_bytes_per_second).
-    pub scrub_passes: u64,
-    /// The bytes that the scrubber has verified.
-    pub scrubbed_bytes: u64,
-    /// The part of `scrubbed_bytes` that belongs to the current pass. It ends near `store_file_bytes`.
-    pub scrub_pass_bytes: u64,
+    /// Whether the log has a corrupt segment, with which the node could not start again. The node discards it once its
+    /// entries are committed.
+    pub is_log_corrupt: bool,
+    /// How often the node has discarded such a segment.
+    pub log_repairs: u64,
+    /// What the scrubber has verified.
+    pub scrub: ScrubProgress,
     /// The other members.
     pub peers: BTreeMap<NodeId, PeerMetrics>,
 }
@@ -109,7 +110,6 @@ impl<P: Platform> Node<P> {
         let others = members.all().map(|(id, _)| id).filter(|id| *id != own);
         let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
         let applied = store.applied();
-        let scrub = *lock(&self.inner.scrub_progress);
         Metrics {
             is_learner: members.get(own).is_some() && members.voters().all(|id| id != own),
             leaders_seen: self.inner.leaders.leaders_seen(),
@@ -132,9 +132,9 @@ impl<P: Platform> Node<P> {
             snapshots_installed: store.metrics().installs.load(Relaxed),
             corrupt_values: store.corrupt_values().count() as u64,
             values_repaired: store.corrupt_values().repaired(),
-            scrub_passes: scrub.passes,
-            scrubbed_bytes: scrub.bytes,
-            scrub_pass_bytes: scrub.pass_bytes,
+            is_log_corrupt: log.is_corrupt(),
+            log_repairs: log.repairs(),
+            scrub: self.inner.scrubber.progress(),
             peers: others.map(|id| (id, self.peer_metrics(id, &progress))).collect(),
         }
     }

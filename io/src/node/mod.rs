@@ -63,6 +63,7 @@ pub use backup::{RestoreError, Restored, restore_copy_on, restore_on};
 pub use cluster::bootstrap::read_bootstrap;
 pub use config::{InitialState, NodeConfig, Storage};
 pub use defragment::DefragmentError;
+pub use disk::ScrubProgress;
 pub use error::{StartError, StopError, exit_code};
 pub use fanout::FanoutError;
 pub(crate) use initial_data::RESTORED_BACKUP;

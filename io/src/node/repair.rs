@@ -20,12 +20,11 @@ use quorate_core::wire::value_copy::{CopyQuery, CopyReply, CopySearch, TOPIC};
 use quorate_core::wire::{FanoutQuery, FanoutReply};
 
 use super::Node;
-use super::disk::scrub_once;
 use super::fanout::{Fanout, FanoutError, UNKNOWN_TOPIC};
 use super::inner::NodeInner;
 use crate::platform::{AsyncRuntime, Platform, Runtime, WatchReceiver};
-use crate::raft::state_machine::StateMachineStore;
-use crate::store::{RepairTask, StoreError};
+use crate::raft::state_machine::{BackgroundKind, StateMachineStore};
+use crate::store::RepairTask;
 use crate::transport::PeerTarget;
 use crate::tuning::storage::REPAIR;
 
@@ -61,10 +60,22 @@ enum NoCopy {
 }
 
 impl<P: Platform> Node<P> {
-    /// Makes a pass of the scrubber now, as fast as the background budget allows. Its repairs may outlast it.
-    #[doc(hidden)]
-    pub async fn scrub(&self) -> Result<(), StoreError> {
-        scrub_once(&self.inner.ctx, &self.inner.scrub_progress, u64::MAX).await
+    /// Starts a pass of the [scrubber](crate::NodeConfig::scrub_bytes_per_second), even if it is disabled. The pass is
+    /// as fast as the budget for background work allows, and its repairs may outlast it. Does nothing in memory mode.
+    ///
+    /// ```
+    /// # async fn example(node: quorate::Node) {
+    /// node.start_scrub();
+    /// while node.metrics().scrub.is_requested {
+    ///     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    /// }
+    /// println!("{} values are corrupt", node.metrics().corrupt_values);
+    /// # }
+    /// ```
+    pub fn start_scrub(&self) {
+        if self.inner.ctx.config.storage.dir().is_some() {
+            self.inner.scrubber.request_pass();
+        }
     }
 
     /// The values for which a repair has failed so far, the most serious first.
@@ -86,9 +97,12 @@ pub(crate) fn serve_copies(fanout: &Fanout, store: &StateMachineStore) {
     let store = store.clone();
     fanout.register(TOPIC, move |body| {
         let view = store.view();
+        let mut job = store.background_job(BackgroundKind::Transfer);
         async move {
             let query = CopyQuery::decode(body).map_err(|error| error.to_string())?;
-            let reply = Runtime::spawn_blocking(move || view.find_copy(&query)).await;
+            let reply = job.run(move || view.find_copy(&query)).await;
+            // A search of the index takes many queries, which the peer sends one at a time.
+            job.pause_after(Duration::ZERO).await;
             let reply = reply.map_err(|error| error.to_string())?.map_err(|error| error.cause())?;
             Ok(reply.encode_to_vec().into())
         }

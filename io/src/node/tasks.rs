@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join;
 
-use super::disk::{reclaim, scrub};
+use super::disk::reclaim;
 use super::inner::NodeInner;
 
 impl NodeInner {
@@ -21,7 +21,7 @@ impl NodeInner {
         self.run(|node| async move { node.compaction.compact().await });
         if self.ctx.config.storage.dir().is_some() {
             self.run(|node| async move {
-                join(reclaim(&node.ctx), scrub(&node.ctx, &node.scrub_progress)).await;
+                join(reclaim(&node.ctx), node.scrubber.run()).await;
             });
         }
         self.run(|node| async move { node.members.watch_members().await });

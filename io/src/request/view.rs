@@ -168,6 +168,28 @@ impl View {
         self.state.query(|state| state.query_bounded(removed_max, query)).map_err(read_error)
     }
 
+    /// Like [`View::query`], but if `query` meets a [corrupt value](Reason::Corrupt), it runs again after the repair.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/pairs.txt")]
+    /// node.write("a=1".into()).await?;
+    /// let view = node.read(Consistency::Linearizable).await?;
+    /// assert_eq!(view.query_with_repair(|state| state.get(b"a")).await?, Some("1".into()));
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`View::wait_for_repair`].
+    pub async fn query_with_repair<T>(&self, mut query: impl FnMut(&dyn StateRef) -> T) -> Result<T, ReadError> {
+        loop {
+            let error = match self.query(&mut query) {
+                Ok(result) => return Ok(result),
+                Err(error) => error,
+            };
+            self.wait_for_repair(error).await?;
+        }
+    }
+
     /// Waits until the node has repaired the [corrupt value](Reason::Corrupt) on which a read of this view has failed.
     /// The read can then be retried.
     ///
@@ -185,7 +207,8 @@ impl View {
     /// ```
     ///
     /// # Errors
-    /// `error` itself: it has another cause, no member has a good copy, or none has supplied one within 5 s.
+    /// `error` itself: it has another cause, no member has a good copy, or none has supplied one within the
+    /// [request timeout](crate::NodeConfig::request_timeout).
     pub async fn wait_for_repair(&self, error: ReadError) -> Result<(), ReadError> {
         match &error.0 {
             Reason::Corrupt(value) if self.state.hooks().wait_for_repair(value).await => Ok(()),

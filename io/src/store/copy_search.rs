@@ -5,7 +5,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::Bytes;
 use quorate_core::state_keys::stored;
-use quorate_core::wire::value_copy::{CopyPart, CopyQuery, CopyReply, CopySearch, Fingerprint};
+use quorate_core::wire::value_copy::{CopyPart, CopyQuery, CopyReply, CopySearch};
 use quorate_core::{Value, probe};
 
 use super::Result;
@@ -31,10 +31,15 @@ impl StoreView {
             CopySearch::Found(CopyPart { key: key.clone(), bytes })
         };
         let mut search = None;
+        let mut has_moved = true;
         if query.below.is_none() {
-            search = self.tail_at(&query.key, fingerprint)?.map(|tail| found(&query.key, tail));
+            let values = self.values_at(&query.key)?;
+            let tail = values.iter().find_map(|value| fingerprint.tail_of(&value.read()?));
+            search = tail.map(|tail| found(&query.key, tail));
+            // The peer repeats its query while the value is corrupt here, too. That must not scan the index.
+            has_moved = !values.iter().any(|value| fingerprint.matches(value));
         }
-        if search.is_none() && fingerprint.is_distinctive() {
+        if search.is_none() && has_moved && fingerprint.is_distinctive() {
             // Backwards, because a history is appended, and the value has probably moved there a moment ago.
             let to = query.below.as_deref().map_or(Unbounded, Excluded);
             let rows = Cell::new(0);
@@ -58,14 +63,13 @@ impl StoreView {
         Ok(CopyReply { applied_index, search, has_corrupt_copy: has_read_failed() })
     }
 
-    /// Also looks at the values that a later layer has replaced: the peer may not have applied those entries.
-    fn tail_at(&self, key: &[u8], fingerprint: &Fingerprint) -> Result<Option<Bytes>> {
+    /// Includes the values that a later layer has replaced: the peer may not have applied those entries.
+    fn values_at(&self, key: &[u8]) -> Result<Vec<Value>> {
         let key = &stored(key);
         let in_layers = [&self.active, &self.frozen].map(|layer| layer.get(key).flatten().map(RowValue::to_value));
         let in_base = self.base.row(key).inspect_err(|error| self.setup.hooks.fault.set(error.clone()))?;
         let in_base = in_base.map(|row| row.into_value(key, &self.setup.hooks));
-        let mut values = in_layers.into_iter().chain([in_base]).flatten();
-        Ok(values.find_map(|value| fingerprint.tail_of(&value.read()?)))
+        Ok(in_layers.into_iter().chain([in_base]).flatten().collect())
     }
 
     /// Whether the key under which a corrupt value was read still has it. Blocks.

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -55,6 +55,7 @@ struct Registry {
     unscoped: AtomicU64,
     last_unscoped: Mutex<Option<Extent>>,
     repaired: AtomicU64,
+    request_timeout: OnceLock<Duration>,
 }
 
 struct Entry {
@@ -119,7 +120,17 @@ impl CorruptValues {
             unscoped: AtomicU64::new(0),
             last_unscoped: Mutex::default(),
             repaired: AtomicU64::new(0),
+            request_timeout: OnceLock::new(),
         }))
+    }
+
+    /// Sets how long a request waits for a repair. In a store without a node, no request waits.
+    pub(crate) fn set_request_timeout(&self, timeout: Duration) {
+        self.0.request_timeout.set(timeout).expect("a store belongs to one node");
+    }
+
+    pub(super) fn request_timeout(&self) -> Option<Duration> {
+        self.0.request_timeout.get().copied()
     }
 
     /// Records that a tail is unreadable, and returns the error for its reader.

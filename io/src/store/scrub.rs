@@ -5,10 +5,10 @@ use std::ops::Bound::{Excluded, Unbounded};
 use bytes::Bytes;
 use quorate_core::store_file::BLOCK_BYTES;
 
+use super::Result;
 use super::layer::ROW_BYTES;
 use super::tail_origin::TailOrigin;
 use super::view::StoreView;
-use super::{Result, StoreError};
 use crate::tuning::storage::SCRUB;
 
 /// The result of one step over the values.
@@ -34,12 +34,9 @@ impl StoreView {
             step.cost_bytes += ROW_BYTES;
             if let Some(tail) = &row.tail {
                 tail.drop_cached();
-                match hooks.read_tail(tail, || TailOrigin::new(&key, &row.head)) {
-                    Ok(_) | Err(StoreError::CorruptValue(_)) => {}
-                    Err(error) => {
-                        hooks.record_error(&error);
-                        return Err(error);
-                    }
+                if let Err(error) = hooks.read_tail(tail, || TailOrigin::new(&key, &row.head)) {
+                    hooks.record_error(&error);
+                    self.check_store()?;
                 }
                 step.bytes += u64::from(tail.extent.len);
                 step.cost_bytes += u64::from(tail.extent.len).max(BLOCK_BYTES as u64);

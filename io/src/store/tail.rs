@@ -2,7 +2,6 @@
 
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::probe;
@@ -17,9 +16,6 @@ use super::thresholds::Thresholds;
 use super::values::ValuePointer;
 use super::{Result, StoreError, StoreFault};
 use crate::platform::{AsyncRuntime, RowMeter, Runtime};
-
-/// How long a request waits for the repair of a value: the default request timeout.
-const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Where readers report failures and metered work.
 #[derive(Clone, Debug, Default)]
@@ -46,7 +42,8 @@ impl ReadHooks {
 
     /// Returns whether a read of the value is worth a retry.
     pub(crate) async fn wait_for_repair(&self, value: &CorruptValue) -> bool {
-        Runtime::timeout(REPAIR_TIMEOUT, self.corrupt_values.wait_for_repair(value)).await.unwrap_or(false)
+        let Some(timeout) = self.corrupt_values.request_timeout() else { return false };
+        Runtime::timeout(timeout, self.corrupt_values.wait_for_repair(value)).await.unwrap_or(false)
     }
 }
 

@@ -24,6 +24,8 @@ struct SmallDiskState {
     sync_fails: bool,
     /// Syncs block.
     hangs: bool,
+    /// There is no space for an index beside another one.
+    fits_one_store: bool,
 }
 
 /// Accounts for the files directly in a data directory. The store's files are exempt: it has its own tests.
@@ -46,6 +48,7 @@ impl SmallDisk {
             reserves_nothing: false,
             sync_fails: false,
             hangs: false,
+            fits_one_store: false,
         };
         Self(Arc::new(Mutex::new(state)), Arc::default())
     }
@@ -63,6 +66,16 @@ impl SmallDisk {
     /// From now on, reserving space has no effect, as on ZFS. Call this before the first file is created.
     pub fn reserve_nothing(&self) {
         lock(&self.0).reserves_nothing = true;
+    }
+
+    pub fn fit_one_store(&self) {
+        lock(&self.0).fits_one_store = true;
+    }
+
+    fn is_second_index(path: &Path) -> bool {
+        let is_index = |path: &Path| path.extension().is_some_and(|end| end == "db");
+        let siblings = || path.parent().and_then(|dir| RealDisk.list(dir).ok()).unwrap_or_default();
+        is_index(path) && !path.exists() && siblings().iter().any(|name| is_index(Path::new(name)))
     }
 
     fn reserves(&self) -> bool {
@@ -192,6 +205,9 @@ impl Disk for SmallDisk {
     type Lock = <RealDisk as Disk>::Lock;
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<SmallFile> {
+        if lock(&self.0).fits_one_store && Self::is_second_index(path) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         Ok(SmallFile { file: RealDisk.open(path, mode)?, path: path.to_owned(), disk: self.clone() })
     }
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {

@@ -76,14 +76,7 @@ impl Cluster {
     }
 
     fn corrupt(&self, n: usize, key: u8) {
-        let files = std::fs::read_dir(self.node_dir(n).join("store")).unwrap().map(|entry| entry.unwrap().path());
-        for path in files.filter(|path| path.extension().is_none()) {
-            if let Some(at) = std::fs::read(&path).unwrap().windows(1_000).position(|run| run == [key; 1_000]) {
-                let file = std::fs::File::options().write(true).open(&path).unwrap();
-                return file.write_all_at(&[key ^ 0x40], at as u64 + 500).unwrap();
-            }
-        }
-        panic!("no value file has the value");
+        corrupt_file(&self.node_dir(n).join("store"), None, key);
     }
 
     fn node_dir(&self, n: usize) -> std::path::PathBuf {
@@ -97,14 +90,26 @@ impl Cluster {
     }
 }
 
-async fn read(node: &TestNode, key: u8) -> Result<Option<Bytes>, ReadError> {
-    let view = node.read(Consistency::Stale).await?;
-    loop {
-        match view.get([key]) {
-            Ok(value) => return Ok(value),
-            Err(error) => view.wait_for_repair(error).await?,
+/// Flips a bit of the value of `key`, in a file with this extension.
+fn corrupt_file(dir: &Path, extension: Option<&str>, key: u8) {
+    let files = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    for path in files.filter(|path| path.extension().and_then(|end| end.to_str()) == extension) {
+        if let Some(at) = std::fs::read(&path).unwrap().windows(1_000).position(|run| run == [key; 1_000]) {
+            let file = std::fs::File::options().write(true).open(&path).unwrap();
+            return file.write_all_at(&[key ^ 0x40], at as u64 + 500).unwrap();
         }
     }
+    panic!("no file has the value");
+}
+
+async fn read(node: &TestNode, key: u8) -> Result<Option<Bytes>, ReadError> {
+    let view = node.read(Consistency::Stale).await?;
+    view.query_with_repair(|state| state.get(&[key])).await
+}
+
+async fn scrub(node: &TestNode) {
+    node.start_scrub();
+    until("the pass ends", async || !node.metrics().scrub.is_requested).await;
 }
 
 fn is_intact(dir: &Path) -> bool {
@@ -227,14 +232,37 @@ fn the_scrubber_repairs_what_no_request_reads() {
         // The node has this small index in its cache, so the rewrite can replace it.
         assert!(read(node, b'a').await.unwrap().is_some());
         corrupt_store(cluster.dir.path(), 0);
-        node.scrub().await.unwrap();
+        scrub(node).await;
         until("the index is rewritten", async || is_intact(&cluster.node_dir(0))).await;
         cluster.corrupt(0, b'a');
         cluster.corrupt(0, b'c');
-        node.scrub().await.unwrap();
+        scrub(node).await;
         until("the copies are on disk", async || is_intact(&cluster.node_dir(0))).await;
         let metrics = node.metrics();
-        assert_eq!((metrics.scrub_passes, metrics.values_repaired, metrics.corrupt_values), (2, 2, 0));
+        assert_eq!((metrics.scrub.passes, metrics.values_repaired, metrics.corrupt_values), (2, 2, 0));
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn the_scrubber_repairs_the_log_of_every_node_before_a_restart_needs_it() {
+    run(async {
+        let mut cluster = Cluster::start(3).await;
+        cluster.write(0, &[&b"Pd"[..], &value(b'd')].concat()).await;
+        for (n, node) in cluster.nodes.iter().enumerate() {
+            node.read(Consistency::Linearizable).await.unwrap();
+            until("the entry is durable", async || node.metrics().log_unflushed_bytes == 0).await;
+            corrupt_file(&cluster.node_dir(n), Some("seg"), b'd');
+            scrub(node).await;
+            until("the segment is deleted", async || node.metrics().log_repairs == 1).await;
+        }
+        cluster.stop().await;
+        for n in 0..3 {
+            cluster.nodes.push(cluster.start_node(n).await);
+        }
+        for n in 0..3 {
+            assert!(cluster.write(n, b"Gd").await == value(b'd'));
+        }
         cluster.stop().await;
     });
 }

@@ -112,11 +112,12 @@ pub mod inside {
         pub use crate::api::rest::diagnostics::{
             ClientsResponse, LogLevelResponse, SlowResponse, UsageResponse, UsageRow,
         };
+        pub use crate::api::rest::health::ScrubResponse;
         pub use crate::api::rest::item::{KvJson, lease_id};
         pub use crate::api::rest::kv::DeleteJson;
         pub use crate::service::{
             BackupStatus, ClientRates, ClusterHealth, HealthStatus, MemberHealth, PhaseTime, RevisionWriter, Safety,
-            SlowRequest, UnknownWriter,
+            ScrubStatus, SlowRequest, UnknownWriter,
         };
         pub use crate::util::units::lease_text;
     }

@@ -336,6 +336,7 @@ async def _(noise):
 
 
 repeated("GET /metrics", 8, [Rest("GET /metrics")])
+repeated("POST /cluster/scrub", 4, [Rest("POST /cluster/scrub")])
 repeated("GET /cluster/metrics", 8, [Rest("GET /cluster/metrics")])
 repeated(
     "members, alarms, status, probes, settings, pages",

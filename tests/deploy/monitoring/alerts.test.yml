@@ -155,6 +155,21 @@ tests:
       - {expr: *firing, eval_time: 28h, exp_samples: []}
       - {expr: *firing, eval_time: 30h, exp_samples: [{labels: '{alertname="QuorateBackupOld"}', value: 1}]}
 
+  - name: one node repairs a value at once, and another cannot repair its WAL
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'quorate_corrupt_values{job="quorate", instance="a"}', values: 0x4 1 0x94}
+      - {series: 'quorate_log_corrupt{job="quorate", instance="a"}', values: 0x99}
+      - {series: 'quorate_values_repaired_total{job="quorate", instance="a"}', values: 0x5 1x93}
+      - {series: 'quorate_log_repairs_total{job="quorate", instance="a"}', values: 0x99}
+      - {series: 'quorate_corrupt_values{job="quorate", instance="b"}', values: 0x99}
+      - {series: 'quorate_log_corrupt{job="quorate", instance="b"}', values: 0x69 1x29}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - {expr: *firing, eval_time: 30m, exp_samples: [{labels: '{alertname="QuorateCorruptionRepaired", instance="a"}', value: 1}]}
+      - {expr: *firing, eval_time: 80m, exp_samples: [{labels: '{alertname="QuorateCorruptionRemains", instance="b"}', value: 1}]}
+
   - name: certificates have 15 days, 13 days, 2 days and nothing left
     interval: 1m
     input_series:

@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::FileExt;
 
-use e2e::{Cluster, DEADLINE, Node, eventually, http};
+use e2e::{Cluster, DEADLINE, Node, eventually, http, run_cli};
 
 fn send(node: &Node, method: &str, path: &str) -> http::Response {
     let body = (method == "POST").then_some(&b"{}"[..]);
@@ -61,6 +61,22 @@ fn every_kind_of_read_succeeds_on_a_corrupt_value() {
     corrupt(node, b'e');
     assert_eq!(hash(node), hash(&cluster.nodes[1]));
     assert!(send(node, "GET", "/metrics").text().contains("\nquorate_values_repaired_total 5\n"));
+}
+
+#[test]
+fn scrub_repairs_all_members_and_reports_what_it_found() {
+    let cluster = with_values("scrub", 3, b"ab");
+    corrupt(&cluster.nodes[1], b'a');
+    corrupt(&cluster.nodes[2], b'b');
+    let quorate = |args| {
+        let (code, stdout, stderr) = run_cli(&cluster.nodes[0], args);
+        assert_eq!(code, 0, "{args}: {stdout}{stderr}");
+        stdout
+    };
+    assert_eq!(quorate("scrub -o raw"), "n1\t0\t0\t0\nn2\t0\t0\t0\nn3\t0\t0\t0\n");
+    assert_eq!(quorate("scrub now -o raw"), "n1\t1\t0\t0\nn2\t1\t1\t0\nn3\t1\t1\t0\n");
+    let status = quorate("status");
+    assert_eq!(status.matches("ago; 1 value repaired").count(), 2, "{status}");
 }
 
 #[test]

@@ -43,7 +43,7 @@ impl LogCompactor {
     }
 
     /// Consensus triggers snapshots by entry count. Because entries may be large, this task also triggers them by size:
-    /// when too many bytes are applied but not durable, or are in the log.
+    /// when too many bytes are applied but not durable, or are in the log. A corrupt segment is purged like an excess.
     pub(crate) async fn compact(&self) {
         let volume_bytes = self.volume_bytes().await;
         let bytes_max = within_volume(self.ctx.config.compaction.log_bytes_max, volume_bytes);
@@ -60,7 +60,9 @@ impl LogCompactor {
             let snapshot = consensus.progress().snapshot();
             let excess = if log.bytes() > bytes_max { log.purge_point(bytes_max) } else { None };
             probe!("compaction: dirty bytes trigger a snapshot", has_pressure);
-            if (has_pressure || excess > snapshot) && consensus.trigger_snapshot().await.is_err() {
+            let for_repair = log.purgeable_for_repair();
+            let needs_snapshot = excess.max(for_repair.may.min(store.applied().map(|last| last.index))) > snapshot;
+            if (has_pressure || needs_snapshot) && consensus.trigger_snapshot().await.is_err() {
                 return;
             }
             probe!("compaction: the log exceeds its size limit", excess.is_some());
@@ -72,6 +74,8 @@ impl LogCompactor {
                 purgeable.must = purgeable.must.min(log.purge_point(extended));
             }
             self.bytes_max.store(extended, Ordering::Relaxed);
+            purgeable.must = purgeable.must.max(for_repair.must.min(snapshot));
+            purgeable.may = purgeable.may.max(for_repair.may.min(snapshot));
             let Ok(up_to) = self.purge(purgeable, requested).await else { return };
             requested = up_to;
             self.update_slow_followers(bytes_max);

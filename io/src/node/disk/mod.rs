@@ -1,4 +1,4 @@
-//! Disk space management: log compaction, garbage collection of the store, and behaviour on a full disk.
+//! Disk space management: log compaction, garbage collection of the store, behaviour on a full disk, the scrubber.
 
 mod compaction;
 mod full;
@@ -9,4 +9,5 @@ mod slow_followers;
 pub(crate) use compaction::LogCompactor;
 pub(crate) use full::SpaceTracker;
 pub(crate) use reclaim::reclaim;
-pub(crate) use scrubber::{ScrubProgress, scrub, scrub_once};
+pub use scrubber::ScrubProgress;
+pub(crate) use scrubber::Scrubber;

@@ -266,6 +266,7 @@ async fn assemble(
     let id = opened.identity.node_id;
     let log = opened.log.clone();
     let store = opened.store.clone();
+    store.corrupt_values().set_request_timeout(config.request_timeout);
     if defers_replay {
         log.defer_replay();
         store.set_awaits_repairs(true);

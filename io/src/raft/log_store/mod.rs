@@ -8,6 +8,8 @@
 mod force_new_cluster;
 mod open;
 mod reader;
+mod repair;
+mod scrub;
 mod slow_disk;
 mod sync_meter;
 #[cfg(test)]
@@ -35,6 +37,7 @@ use quorate_core::log::writer::{Flush, LogOptions, RecordLocation};
 use quorate_core::process::Promises;
 use quorate_core::{LogId, Vote, probe};
 
+use self::repair::LogRepair;
 use self::sync_meter::SyncMeter;
 use self::timeline::LogTimeline;
 use self::worker::SegmentPin;
@@ -177,6 +180,7 @@ struct LogStoreState {
     failed: FirstError<LogFailure>,
     /// The readable segments. Files are opened only for a read: a log may have more segments than the open file limit.
     segments: BTreeMap<u64, SegmentPin>,
+    repair: LogRepair,
 }
 
 impl LogStoreState {
@@ -207,6 +211,7 @@ impl LogStoreState {
             closing: false,
             failed: FirstError::default(),
             segments,
+            repair: LogRepair::default(),
         }
     }
 

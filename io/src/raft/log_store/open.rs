@@ -224,7 +224,8 @@ fn recover_dir(
         end: 0,
         location: Some(location),
     });
-    let state = LogStoreState::recovered(&base, slots.collect(), readable);
+    let mut state = LogStoreState::recovered(&base, slots.collect(), readable);
+    state.repair.record_flush(writer.extent());
     Ok((state, writer, segments, identity))
 }
 

@@ -219,16 +219,23 @@ impl SegmentFiles {
                 let file = self.disk.open(&self.path(*segment), OpenMode::Existing)?;
                 self.reserve.spend(|| file.set_len(*len))
             }
-            WriteStep::Delete { segment } if self.wants_spare() => {
-                self.retiring.insert(*segment);
-                self.reserve.spend(|| self.disk.rename(&self.path(*segment), &self.spare_path(*segment)))
-            }
-            WriteStep::Delete { segment } => {
-                let reserve = self.reserve.clone();
-                let path = self.path(*segment);
-                reserve.spend(|| self.delete(&path))
-            }
+            WriteStep::Delete { segment } => match self.discard(*segment) {
+                // The scrubber abandons a segment that has disappeared.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+                result => result,
+            },
         }
+    }
+
+    fn discard(&mut self, segment: u64) -> io::Result<()> {
+        let reserve = self.reserve.clone();
+        let path = self.path(segment);
+        if !self.wants_spare() {
+            return reserve.spend(|| self.delete(&path));
+        }
+        reserve.spend(|| self.disk.rename(&path, &self.spare_path(segment)))?;
+        self.retiring.insert(segment);
+        Ok(())
     }
 }
 
@@ -353,6 +360,7 @@ impl LogWorker {
         }
         let mut state = lock(&shared.state);
         state.assert_invariants();
+        state.repair.begin(&mut self.writer);
         let inbox = std::mem::take(&mut state.inbox);
         let seal = std::mem::take(&mut state.seal);
         let probe = std::mem::take(&mut state.probe);
@@ -409,6 +417,7 @@ impl LogWorker {
                     _ => {}
                 }
             }
+            state.repair.record_flush(self.writer.extent());
             state.mark_durable(&flush);
             state.evict(shared.config.cache_bytes);
             state.assert_invariants();

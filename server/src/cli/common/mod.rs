@@ -7,6 +7,7 @@ mod console;
 mod error;
 mod flags;
 mod progress;
+pub(crate) mod scrub_text;
 mod table;
 
 pub(crate) use self::auth_error::WithExitCode;

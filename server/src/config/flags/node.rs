@@ -129,7 +129,7 @@ pub(crate) struct CommonArgs {
           value_parser = clap::value_parser!(u64).range(32..=1_048_576))]
     reserve_mib: u64,
 
-    /// Rate at which the store is read from disk to find corruption, in MiB per second; 0 disables the scrubber
+    /// Rate at which the WAL and the store are read from disk to find corruption, in MiB/s; 0 disables the scrubber
     #[arg(long, env = "QUORATE_SCRUB_MIB_PER_SECOND", value_name = "MIB", default_value_t = 2,
           value_parser = clap::value_parser!(u64).range(0..=16_384))]
     scrub_mib_per_second: u64,

@@ -50,7 +50,7 @@ pub(crate) use self::diagnostics::{CLIENTS_WINDOW, RequestObserver, RequestPhase
 pub use self::diagnostics::{ClientRates, PhaseTime, RevisionWriter, SlowRequest, UnknownWriter};
 pub(crate) use self::diagnostics::{METRIC_SAMPLE_INTERVAL, MetricSample, SampleColumns};
 pub(crate) use self::error::{Error, IdempotencyError, ServiceError};
-pub use self::health::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety};
+pub use self::health::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety, ScrubStatus};
 pub use self::host::VolumeSpace;
 pub(crate) use self::host::{CertValidity, HostInfo};
 #[cfg(feature = "api")]
@@ -177,6 +177,7 @@ impl Service {
     pub(crate) fn register_queries(&self) {
         self.register_diagnostics();
         self.register_health();
+        self.register_scrub();
         self.register_cutover();
     }
 

@@ -36,6 +36,7 @@ const USES: &[(&str, &str)] = &[
     ("retention", "--age 2h"),
     ("compact", "now"),
     ("defrag", "--all"),
+    ("scrub", "now"),
     ("alarm list", ""),
     ("alarm disarm", ""),
     ("member list", ""),

@@ -1,9 +1,12 @@
 //! Three nodes in one process, whose disks fill up, are freed, or stall.
 
 use std::ops::Bound;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::future::join;
 use quorate_core::bootstrap::InitialCluster;
 use quorate_core::wire::{Reason, WriteError};
 use quorate_core::{Context, MemberStatus, NodeStatus, StateMachine, StateMut};
@@ -546,5 +549,61 @@ fn log_failure_during_a_snapshot_releases_all_disk_handles() {
         for node in &cluster.nodes {
             node.stop().await.unwrap();
         }
+    });
+}
+
+/// The index of a node's store, or its value files, in the order of their names.
+fn store_files(dir: &TempDir, extension: Option<&str>) -> Vec<PathBuf> {
+    let files = std::fs::read_dir(dir.path().join("store")).unwrap().map(|entry| entry.unwrap().path());
+    let files = files.filter(|path| path.extension().and_then(|end| end.to_str()) == extension);
+    let mut files: Vec<_> = files.filter(|path| !path.ends_with("CURRENT")).collect();
+    files.sort();
+    files
+}
+
+fn overwrite(path: &Path, offset: usize, bytes: &[u8]) {
+    std::fs::File::options().write(true).open(path).unwrap().write_all_at(bytes, offset as u64).unwrap();
+}
+
+#[test]
+fn rebuild_without_space_removes_the_old_store_only_for_an_intact_peer() {
+    Runtime::run(async {
+        let mut cluster = Cluster::start(3).await;
+        // A snapshot has several chunks, so its receiver runs out of space before its sender meets the last value.
+        for _ in 0..120 {
+            cluster.write(0).await.unwrap();
+        }
+        for node in &cluster.nodes {
+            node.read(Consistency::Linearizable).await.unwrap();
+            node.defragment().await.unwrap();
+            let consensus = &node.inner.ctx.consensus;
+            let snapshot = eventually("a snapshot", || consensus.progress().snapshot()).await;
+            consensus.purge(snapshot).await.unwrap();
+            eventually("a purge", || consensus.progress().purged()).await;
+        }
+        cluster.nodes.pop().unwrap().stop().await.unwrap();
+        let index = store_files(&cluster.dirs[2], Some("db")).remove(0);
+        overwrite(&index, 0, &[0xff; 32 << 10]);
+        cluster.disks[2].fit_one_store();
+        let last_values = [0, 1].map(|peer| {
+            let file = store_files(&cluster.dirs[peer], None).pop().unwrap();
+            let offset = std::fs::read(&file).unwrap().iter().rposition(|byte| *byte == 7).unwrap();
+            overwrite(&file, offset, &[6]);
+            (file, offset)
+        });
+        let restore_peers = async {
+            // A node asks the second peer only once it has given up on the first.
+            let have_failed = || cluster.nodes.iter().all(|node| !node.unrepaired_values().is_empty());
+            eventually("both peers fail on the value", || have_failed().then_some(())).await;
+            assert!(index.exists(), "the old store has the only good copy");
+            for (file, offset) in &last_values {
+                overwrite(file, *offset, &[7]);
+            }
+        };
+        let (rebuilt, ()) = join(cluster.boot(2), restore_peers).await;
+        cluster.nodes.push(rebuilt);
+        cluster.check(2).await;
+        assert!(!index.exists());
+        cluster.stop().await;
     });
 }

@@ -1,10 +1,11 @@
-//! The commands for the limits and the space of the store. Without arguments, each only shows the current state.
+//! The commands for the limits, space and integrity of the store. Without arguments, each only shows the current state.
 
 mod alarm;
 mod compact;
 mod defrag;
 mod quota;
 mod retention;
+mod scrub;
 mod values;
 
 use clap::Subcommand;
@@ -21,6 +22,8 @@ pub(crate) enum MaintenanceCmd {
     Compact(compact::Compact),
     /// Show the unused disk space of the members, or return it to the file system
     Defrag(defrag::Defrag),
+    /// Show the progress of the scrubber, or verify and repair the data of all members now
+    Scrub(scrub::Scrub),
     /// Show or disarm the alarms NOSPACE and CORRUPT
     Alarm(Box<alarm::AlarmCmd>),
 }
@@ -32,6 +35,7 @@ impl MaintenanceCmd {
             Self::Retention(command) => command.run(console).await,
             Self::Compact(command) => command.run(console).await,
             Self::Defrag(command) => command.run(console).await,
+            Self::Scrub(command) => command.run(console).await,
             Self::Alarm(command) => command.run(console).await,
         }?;
         Ok(code::OK)

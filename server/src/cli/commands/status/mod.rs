@@ -9,7 +9,7 @@ use quorate_store::inside::responses::{BackupStatus, ClusterHealth, HealthStatus
 use quorate_store::inside::util::units::{age, bytes, latency};
 
 use self::reports::{Report, exit_code};
-use crate::cli::common::{ClientArgs, CmdResult, Colour, Console, OutputFormat, bail, code, table};
+use crate::cli::common::{ClientArgs, CmdResult, Colour, Console, OutputFormat, bail, code, scrub_text, table};
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Exit codes: 0 healthy, 10 degraded, 11 at risk, 12 down or no node responds.
@@ -69,6 +69,7 @@ fn render(health: &ClusterHealth, member: Option<&MemberHealth>, console: &Conso
         let head = ["NAME", "ROLE", "LAG", "DATA", "DISK FREE", "SYNC", "VERSION", "TO STOP", "TO LOSE", "API"];
         parts.push(table(&head, &health.members.iter().map(|member| row(member, console)).collect::<Vec<_>>()));
         parts.push(table(&[], &round_trip_rows(health, console)));
+        parts.push(table(&[], &scrubber_rows(health, console)));
         parts.push(table(&[], &summary_rows(health, member, console)));
     }
     let others = health.findings.iter().filter(|finding| finding.reason != health.reason).flat_map(|finding| {
@@ -123,6 +124,15 @@ fn round_trip_rows(health: &ClusterHealth, console: &Console) -> Vec<[String; 2]
         [console.paint(Colour::Bold, &format!("Round trips from {}", from.name)), others.collect::<Vec<_>>().join(", ")]
     };
     health.members.iter().filter(|member| !member.round_trips_us.is_empty()).map(row).collect()
+}
+
+fn scrubber_rows(health: &ClusterHealth, console: &Console) -> Vec<[String; 2]> {
+    let row = |member: &MemberHealth| {
+        let scrub = member.scrub.as_ref()?;
+        let text = format!("{}; {}", scrub_text::pass(scrub), scrub_text::findings(scrub));
+        Some([console.paint(Colour::Bold, &format!("Scrubber of {}", member.name)), text])
+    };
+    health.members.iter().filter_map(row).collect()
 }
 
 fn summary_rows(health: &ClusterHealth, member: Option<&MemberHealth>, console: &Console) -> Vec<[String; 2]> {

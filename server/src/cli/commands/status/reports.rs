@@ -16,7 +16,7 @@ use crate::client::{self, ClientError, Endpoint, Endpoints, RestRequest};
 const OTHER_NODES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a member reports about itself. The other fields are the responding node's conclusions.
-const MEASURED_FIELDS: [&str; 5] = ["version", "lag_entries", "disk", "sync", "round_trips_us"];
+const MEASURED_FIELDS: [&str; 6] = ["version", "lag_entries", "disk", "sync", "scrub", "round_trips_us"];
 
 pub(super) struct Report {
     pub(super) health: ClusterHealth,

@@ -1,4 +1,4 @@
-//! Liveness and readiness probes, and the cluster's health report.
+//! Liveness and readiness probes, the cluster's health report, and the request for a scrub.
 //!
 //! A probe returns `ok` as text, or a problem with the reason. Probes ignore unknown query parameters, which some
 //! callers send.
@@ -9,15 +9,32 @@
 use axum::extract::State;
 use axum::http::Uri;
 use quorate::{Consistency, Node};
+use serde::{Deserialize, Serialize};
 
 use super::api::{RestApi, RestResult};
 use super::query::QueryParams;
 use super::response::json;
-use crate::api::problem::ProblemType;
+use crate::api::problem::{Problem, ProblemType};
 use crate::service::{Error, MemberTable, ServiceError};
 
 /// `/livez` has only the first check.
 const CHECKS: [&str; 4] = ["serializable_read", "data_corruption", "linearizable_read", "non_learner"];
+
+/// The response of `POST /cluster/scrub`: names of members.
+#[derive(Deserialize, Serialize)]
+pub struct ScrubResponse {
+    pub started: Vec<String>,
+    /// Those that have not responded, or run a version without a scrubber.
+    pub missing: Vec<String>,
+}
+
+/// `POST /cluster/scrub`.
+pub(crate) async fn scrub(State(api): State<RestApi>, uri: Uri) -> RestResult {
+    QueryParams::parse(&uri, &[]).map_err(Problem::for_write)?;
+    let result = api.store.start_scrub().await;
+    let started = result.items.into_iter().map(|(name, ())| name).collect();
+    Ok(json(&ScrubResponse { started, missing: result.missing }))
+}
 
 /// `GET /healthz`: restarting the process would not help a live node.
 pub(crate) async fn alive(State(api): State<RestApi>) -> RestResult<&'static str> {

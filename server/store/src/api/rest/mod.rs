@@ -14,6 +14,7 @@
 //! | `DELETE /cluster/nodes/{name}?force=` | removes a member |
 //! | `POST /cluster/nodes/{name}/promote` | promotes a learner |
 //! | `POST /cluster/leader` | transfers the leadership |
+//! | `POST /cluster/scrub` | starts a pass of the scrubber on all members |
 //! | `GET`, `PUT /cluster/history` | the retention of the MVCC history |
 //! | `GET`, `PUT /cluster/limits` | the quota, and the limits of a transaction |
 //! | `GET /cluster/snapshot?consistency=` | a backup |
@@ -46,7 +47,7 @@ pub(crate) mod diagnostics;
 pub mod dialect;
 mod error;
 mod handler;
-mod health;
+pub(crate) mod health;
 mod history;
 pub(crate) mod item;
 mod key_history;
@@ -141,6 +142,7 @@ fn cluster_routes(api: &RestApi) -> Router {
         .route("/cluster/nodes/{name}", delete(api.auth(root_quorum, cluster::remove)))
         .route("/cluster/nodes/{name}/promote", post(api.auth(root_quorum, cluster::promote)))
         .route("/cluster/leader", post(api.auth(root_quorum, cluster::transfer)))
+        .route("/cluster/scrub", post(api.auth(root_local, health::scrub)))
         .route("/cluster/history", get(api.auth(user, history::get)).put(api.auth(root, history::put)))
         .route("/cluster/limits", get(api.auth(user, limits::get)).put(api.auth(root, limits::put)))
         .route("/cluster/snapshot", get(api.auth(root, snapshot::get)))

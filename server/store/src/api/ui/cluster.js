@@ -19,6 +19,7 @@ export function cluster(main, signal) {
         quota(health.quota)),
       card('Members', members(health)),
       h('div.columns', backup(health.last_backup), card('Can I upgrade now?', h('p', safety(health.upgrade, 'Yes', 'No')))),
+      health.members.some(member => member.scrub) && card('Scrubber', scrubbers(health.members)),
       health.certificates.length > 0 && card('Certificates', certificates(health.certificates)));
   });
 }
@@ -94,6 +95,30 @@ function latencies({ sync, round_trips_us }) {
     sync && `${millis(Math.max(sync.latency_us, sync.waiting_us) / 1000)} per sync`,
     links,
   ];
+}
+
+function scrubbers(all) {
+  const rows = all.filter(member => member.scrub).map(({ id, name, scrub }) => ({
+    id: `scrub-${id}`,
+    cells: [
+      name,
+      scrubPass(scrub),
+      scrub.last_pass_age_seconds == null ? 'none since the start' : `${seconds(scrub.last_pass_age_seconds)} ago`,
+      `${plural(scrub.values_repaired, 'value')}, ${plural(scrub.log_repairs, 'WAL segment')}`,
+      corruption(scrub),
+    ],
+  }));
+  return h('div', { id: 'scrubber' }, table(['Node', 'Current pass', 'Last pass', 'Repaired', 'Not repaired'], rows));
+}
+
+function scrubPass({ pass_bytes, total_bytes, periodic }) {
+  if (pass_bytes == null) return periodic ? 'idle' : 'disabled';
+  return [`${bytes(pass_bytes)} of ${bytes(total_bytes)}`, gauge(pass_bytes, total_bytes, 'Verified')];
+}
+
+function corruption({ corrupt_values, log_corrupt }) {
+  if (!corrupt_values && !log_corrupt) return 'nothing';
+  return [corrupt_values > 0 && [badge('bad', plural(corrupt_values, 'value')), ' '], log_corrupt && badge('bad', 'a WAL segment')];
 }
 
 /** The verdict reports an imminent expiry. */

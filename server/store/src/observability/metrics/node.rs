@@ -83,9 +83,13 @@ fn storage(page: &mut MetricsPage<'_>, metrics: &Metrics) -> fmt::Result {
     page.histogram(&names, "Making the applied state durable: a snapshot.", &metrics.store_commits)?;
     page.gauge(&["quorate_corrupt_values"], "Corrupt values without a good copy so far.", metrics.corrupt_values)?;
     page.counter(&["quorate_values_repaired_total"], "Corrupt values that were repaired.", metrics.values_repaired)?;
-    page.counter(&["quorate_scrub_passes_total"], "Completed passes of the scrubber.", metrics.scrub_passes)?;
-    page.counter(&["quorate_scrubbed_bytes_total"], "Bytes that the scrubber has verified.", metrics.scrubbed_bytes)?;
-    page.gauge(&["quorate_scrub_pass_bytes"], "Bytes verified in the current pass.", metrics.scrub_pass_bytes)?;
+    page.counter(&["quorate_scrub_passes_total"], "Completed passes of the scrubber.", metrics.scrub.passes)?;
+    page.counter(&["quorate_scrubbed_bytes_total"], "Bytes that the scrubber has verified.", metrics.scrub.bytes)?;
+    let pass_bytes = metrics.scrub.pass_bytes.unwrap_or(0);
+    page.gauge(&["quorate_scrub_pass_bytes"], "Bytes verified in the current pass.", pass_bytes)?;
+    let is_log_corrupt = u64::from(metrics.is_log_corrupt);
+    page.gauge(&["quorate_log_corrupt"], "Whether the WAL has a corrupt segment.", is_log_corrupt)?;
+    page.counter(&["quorate_log_repairs_total"], "Corrupt WAL segments that were discarded.", metrics.log_repairs)?;
     page.counter(&["quorate_snapshots_installed_total"], "Snapshots taken from a leader.", metrics.snapshots_installed)
 }
 

@@ -9,6 +9,7 @@ mod leader_tasks;
 mod maintenance;
 mod members;
 mod public_position;
+mod scrub;
 
 pub(super) use self::cutover::CutoverState;
 pub use self::cutover::EtcdSeal;

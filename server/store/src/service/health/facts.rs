@@ -8,7 +8,7 @@ use quorate_core::Membership;
 use quorate_kv::{Alarm, LastBackup};
 use serde::{Deserialize, Serialize};
 
-use super::response::SyncStatus;
+use super::response::{ScrubStatus, SyncStatus};
 use crate::service::host::{CertValidity, VolumeSpace};
 
 /// The version shown for a member that does not support fanout queries.
@@ -67,6 +67,7 @@ pub(super) struct MemberFacts {
     /// What a lack of memory has recently done to clients.
     pub(super) memory_shortage: Option<String>,
     pub(super) corruption: Option<Corruption>,
+    pub(super) scrub: Option<ScrubStatus>,
     pub(super) is_full: bool,
     pub(super) is_too_slow: bool,
     /// Whether the member failed to apply in time what was committed at the query.
@@ -119,6 +120,10 @@ impl MemberFacts {
     /// The member's syncs, if they are slow.
     pub(super) fn slow_sync(&self) -> Option<SyncStatus> {
         self.sync.filter(|sync| Duration::from_micros(sync.latency_us) >= SLOW_SYNC || sync.expected() >= SLOW_WAIT)
+    }
+
+    pub(super) fn has_corrupt_log(&self) -> bool {
+        self.scrub.is_some_and(|scrub| scrub.log_corrupt)
     }
 
     pub(super) fn is_starved(&self) -> bool {

@@ -25,6 +25,7 @@ pub(super) fn of(facts: &ClusterFacts) -> Vec<HealthFinding> {
     }
     let mut all: Vec<_> = facts.members.iter().filter_map(|member| corruption(facts, member)).collect();
     all.extend(quorum(facts));
+    all.extend(facts.members.iter().filter_map(corrupt_log));
     all.extend(facts.members.iter().filter_map(|member| member_finding(facts, member)));
     all.extend(facts.members.iter().filter_map(|member| also_slow_disk(facts, member)));
     all.extend(facts.members.iter().filter_map(|member| broken_links(facts, member)));
@@ -233,6 +234,13 @@ fn corruption(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFindin
     let is_blocked = |voter: &MemberFacts| voter.corruption.as_ref().is_some_and(|it| it.blocks_apply);
     let verdict = if facts.has_quorum(|voter| !is_blocked(voter)) { AtRisk } else { Down };
     Some(finding(verdict, format!("At {node}, {value} is corrupt, and {state}. {effect}.{others}"), step))
+}
+
+fn corrupt_log(member: &MemberFacts) -> Option<HealthFinding> {
+    let node = &member.name;
+    let reason = format!("The WAL of {node} has a corrupt segment, with which {node} could not start again.");
+    let step = format!("Keep {node} running until it has discarded the segment, and check with `quorate status`.");
+    member.has_corrupt_log().then(|| finding(Degraded, reason, step))
 }
 
 fn broken_links(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFinding> {

@@ -6,13 +6,13 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::{FanoutError, Runtime, UnrepairedValue};
-use quorate::{ClusterStatus, Consistency, DiskLatency, MemberStatus, NodeId, NodeStatus, PeerMetrics};
+use quorate::{ClusterStatus, Consistency, DiskLatency, MemberStatus, Metrics, NodeId, NodeStatus, PeerMetrics};
 use quorate_core::{Observation, classify};
 use quorate_kv::{LastBackup, MemberRegistry};
 use serde::{Deserialize, Serialize};
 
 use super::facts::{ClusterFacts, Corruption, MemberFacts, OLDER_VERSION};
-use super::response::SyncStatus;
+use super::response::{ScrubStatus, SyncStatus};
 use crate::service::Service;
 use crate::service::cluster::{FanoutTopic, MemberResponse};
 use crate::service::host::{CertValidity, VolumeSpace};
@@ -49,6 +49,7 @@ pub(super) struct MemberReport {
     memory_shortage: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     corruption: Option<Corruption>,
+    scrub: Option<ScrubStatus>,
     is_full: bool,
     space: Option<VolumeSpace>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -113,6 +114,7 @@ impl Service {
             pause_us: micros(metrics.longest_pause),
             memory_shortage: self.memory().pool().recent_shortage(),
             corruption: self.corruption(),
+            scrub: scrub_status(&metrics),
             is_full: self.node.disk_full(),
             space,
             certificates,
@@ -193,6 +195,25 @@ fn micros(duration: Duration) -> u64 {
 
 fn sync_status(disk: DiskLatency) -> SyncStatus {
     SyncStatus { latency_us: micros(disk.sync), waiting_us: micros(disk.waiting), stalled: disk.is_stalled }
+}
+
+/// `None` in memory.
+fn scrub_status(metrics: &Metrics) -> Option<ScrubStatus> {
+    let scrub = metrics.scrub;
+    let total_bytes = metrics.log_bytes + metrics.store_file_bytes;
+    metrics.disk.map(|_| ScrubStatus {
+        periodic: scrub.is_periodic,
+        requested: scrub.is_requested,
+        pass_bytes: scrub.pass_bytes,
+        // The log's size excludes the padding of its batches.
+        total_bytes: total_bytes.max(scrub.pass_bytes.unwrap_or(0)),
+        passes: scrub.passes,
+        last_pass_age_seconds: scrub.last_pass_age.map(|age| age.as_secs()),
+        values_repaired: metrics.values_repaired,
+        corrupt_values: metrics.corrupt_values,
+        log_repairs: metrics.log_repairs,
+        log_corrupt: metrics.is_log_corrupt,
+    })
 }
 
 /// What a peer has announced in its response to the last ping.
@@ -296,6 +317,7 @@ impl MemberReports {
             pause: Duration::from_micros(report.map_or(0, |report| report.pause_us)),
             memory_shortage: report.and_then(|report| report.memory_shortage.clone()),
             corruption: report.and_then(|report| report.corruption.clone()),
+            scrub: report.and_then(|report| report.scrub),
             is_indirect: self.is_indirect(id),
             is_full: report.map_or_else(|| cluster.disk_full.contains(&id), |report| report.is_full),
             is_too_slow: cluster.too_slow.contains(&id),

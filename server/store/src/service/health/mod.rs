@@ -16,7 +16,7 @@ mod safety;
 #[cfg(test)]
 mod tests;
 
-pub use self::response::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety};
+pub use self::response::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety, ScrubStatus};
 
 use std::collections::BTreeMap;
 
@@ -60,6 +60,7 @@ fn evaluate(facts: &ClusterFacts) -> ClusterHealth {
         in_memory: facts.is_in_memory(member),
         disk: member.space.map(|space| DiskStatus { space, full: member.is_full }),
         sync: member.sync,
+        scrub: member.scrub,
         round_trips_us: round_trips_us(facts, member),
         if_stopped: safety::if_stopped(facts, member),
         if_lost: safety::if_lost(facts, member),

@@ -62,6 +62,9 @@ pub struct MemberHealth {
     pub disk: Option<DiskStatus>,
     #[serde(default)]
     pub sync: Option<SyncStatus>,
+    /// `None` in memory, or if unknown.
+    #[serde(default)]
+    pub scrub: Option<ScrubStatus>,
     /// By the name of each other member that has responded to this member's last ping.
     #[serde(default)]
     pub round_trips_us: BTreeMap<String, u64>,
@@ -102,6 +105,27 @@ impl SyncStatus {
     pub fn expected(&self) -> Duration {
         Duration::from_micros(self.latency_us.max(self.waiting_us))
     }
+}
+
+/// What a member's scrubber has verified, and the corruption that the member has met, since it started.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ScrubStatus {
+    /// Whether it makes passes without a request.
+    pub periodic: bool,
+    /// Whether a requested pass has yet to end.
+    pub requested: bool,
+    /// The verified bytes of the current pass; `None` between two passes.
+    pub pass_bytes: Option<u64>,
+    /// The size of the log and the store. A pass skips their garbage.
+    pub total_bytes: u64,
+    pub passes: u64,
+    pub last_pass_age_seconds: Option<u64>,
+    pub values_repaired: u64,
+    /// Those without a good copy so far.
+    pub corrupt_values: u64,
+    pub log_repairs: u64,
+    pub log_corrupt: bool,
 }
 
 /// Whether an operation is safe, and why.

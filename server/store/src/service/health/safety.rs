@@ -17,7 +17,9 @@ fn not_safe(text: impl Into<String>) -> Safety {
 pub(super) fn if_stopped(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
     let remains = |other: &MemberFacts| other.id != member.id && other.is_healthy();
     let others = facts.voters(|other| other.id != member.id);
-    if !facts.is_voter(member) {
+    if member.has_corrupt_log() {
+        not_safe("It could not start again before it has discarded the corrupt segment of its WAL.")
+    } else if !facts.is_voter(member) {
         safe("It does not vote, so writes do not need it.")
     } else if others.is_empty() && facts.is_in_memory(member) {
         not_safe("It is the only voter, and has the data in memory: the data is lost.")
@@ -66,7 +68,8 @@ pub(super) fn if_lost(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
 
 /// Whether a rolling restart keeps the cluster available.
 pub(super) fn upgrade(facts: &ClusterFacts) -> Safety {
-    let unhealthy: Vec<_> = facts.members.iter().filter(|member| !member.is_healthy()).collect();
+    let unhealthy: Vec<_> =
+        facts.members.iter().filter(|member| !member.is_healthy() || member.has_corrupt_log()).collect();
     let needed = facts.voters(|member| !if_stopped(facts, member).safe);
     let needed_names = names(&needed);
     let older = facts.outdated();

@@ -8,7 +8,7 @@ use quorate_kv::{Alarm, LastBackup};
 
 use super::HealthStatus::{AtRisk, Degraded, Down, Healthy};
 use super::facts::{ClusterFacts, MemberFacts, OLDER_VERSION};
-use super::response::SyncStatus;
+use super::response::{ScrubStatus, SyncStatus};
 use super::{ClusterHealth, HealthStatus, evaluate};
 use crate::service::{CertValidity, VolumeSpace};
 
@@ -17,7 +17,8 @@ const GIB: u64 = 1 << 30;
 /// One word per member, starting with the leader n1. `v`: voter, `l`: learner, `o`/`n`: voter only in the old/new part
 /// of a joint configuration. Suffixes: `x` unreachable, `u` not ready, `b` behind, `s` too slow, `d` diverged, `f`
 /// nearly full, `F` full, `m` in memory, `a`/`A` older version, `w` data lost, a digit: a member it cannot reach,
-/// `k`/`K` slow/very slow disk, `h` hung disk, `p` starved process, `i` reached only by others, `M` short of memory.
+/// `k`/`K` slow/very slow disk, `h` hung disk, `p` starved process, `i` reached only by others, `M` short of memory,
+/// `c` corrupt WAL.
 fn cluster(words: &str) -> ClusterFacts {
     let mut facts = ClusterFacts { node: "n1".to_owned(), has_leader: true, ..ClusterFacts::default() };
     let mut old = BTreeSet::new();
@@ -50,6 +51,7 @@ fn cluster(words: &str) -> ClusterFacts {
             round_trips_us: BTreeMap::new(),
             pause: Duration::from_millis(if has('p') { 450 } else { 5 }),
             corruption: None,
+            scrub: Some(ScrubStatus { log_corrupt: has('c'), ..ScrubStatus::default() }),
             memory_shortage: has('M').then(|| "requests wait".to_owned()),
             is_indirect: has('i'),
             is_full: has('F'),
@@ -125,6 +127,7 @@ fn member_states_determine_health_status_and_safe_operations() {
         ("v v vF", AtRisk, 0, "--+", "+++", false, "disk of n3 is full"),
         ("v vF vF", Down, 0, "---", "+++", false, "disk of n2 and n3"),
         ("v vF vx", Down, 0, "---", "--+", false, "disk of n2."),
+        ("v v vc", Degraded, 1, "++-", "+++", false, "The WAL of n3 has a corrupt segment"),
         ("v v vk", Degraded, 1, "+++", "+++", true, "The disk of n3 is slow: a sync takes 500 ms."),
         ("vk vk vk", Degraded, 1, "+++", "+++", true, "disk of n1 is slow"),
         ("v v vK", AtRisk, 0, "--+", "+++", false, "disk of n3 is slow: a sync takes 2500 ms. One more"),

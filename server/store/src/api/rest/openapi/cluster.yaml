@@ -152,6 +152,26 @@ paths:
         "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
         "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
+  /cluster/scrub:
+    post:
+      operationId: startScrub
+      tags: [cluster]
+      summary: Start a pass of the scrubber on all members
+      responses:
+        "200":
+          description: The passes have begun. `GET /cluster/health` shows their progress.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/ScrubStarted"}
+              example: {started: [n1, n2], missing: [n3]}
+        "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "503": {$ref: "problems.yaml#/components/responses/NodeUnavailable"}
+
   /cluster/history:
     get:
       operationId: getRetention
@@ -443,7 +463,7 @@ components:
         next_step: {type: string}
     MemberHealth:
       type: object
-      required: [name, id, role, voter, api_url, version, lag_entries, in_memory, disk, sync, round_trips_us, if_stopped, if_lost]
+      required: [name, id, role, voter, api_url, version, lag_entries, in_memory, disk, sync, scrub, round_trips_us, if_stopped, if_lost]
       properties:
         name: {type: string}
         id: {$ref: "#/components/schemas/Id"}
@@ -455,6 +475,7 @@ components:
         in_memory: {type: boolean, description: The member keeps no data on disk.}
         disk: {oneOf: [{$ref: "#/components/schemas/Disk"}, {type: "null"}]}
         sync: {oneOf: [{$ref: "#/components/schemas/Sync"}, {type: "null"}]}
+        scrub: {oneOf: [{$ref: "#/components/schemas/Scrub"}, {type: "null"}]}
         round_trips_us:
           type: object
           additionalProperties: {$ref: "common.yaml#/components/schemas/Count"}
@@ -480,6 +501,28 @@ components:
         latency_us: {$ref: "common.yaml#/components/schemas/Count", description: The recent latency of a WAL sync.}
         waiting_us: {$ref: "common.yaml#/components/schemas/Count", description: How long the sync in flight has waited.}
         stalled: {type: boolean, description: A sync outlasts the request timeout.}
+    Scrub:
+      type: object
+      description: What the scrubber has verified, and the corruption that the member has met, since it started.
+      required: [periodic, requested, pass_bytes, total_bytes, passes, last_pass_age_seconds, values_repaired,
+        corrupt_values, log_repairs, log_corrupt]
+      properties:
+        periodic: {type: boolean, description: Passes also begin without a request.}
+        requested: {type: boolean, description: A requested pass has yet to end.}
+        pass_bytes: {type: [integer, "null"], format: int64, description: The verified bytes of the current pass.}
+        total_bytes: {$ref: "common.yaml#/components/schemas/Count", description: The size of the WAL and the store.}
+        passes: {$ref: "common.yaml#/components/schemas/Count"}
+        last_pass_age_seconds: {type: [integer, "null"], format: int64}
+        values_repaired: {$ref: "common.yaml#/components/schemas/Count"}
+        corrupt_values: {$ref: "common.yaml#/components/schemas/Count", description: Those without a good copy so far.}
+        log_repairs: {$ref: "common.yaml#/components/schemas/Count"}
+        log_corrupt: {type: boolean, description: A corrupt WAL segment has yet to be discarded.}
+    ScrubStarted:
+      type: object
+      required: [started, missing]
+      properties:
+        started: {type: array, items: {type: string}}
+        missing: {type: array, items: {type: string}, description: The members that have not responded.}
     LastBackup:
       type: object
       required: [time, age_seconds, revision, node]

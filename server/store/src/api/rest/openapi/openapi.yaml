@@ -40,6 +40,7 @@ paths:
   /cluster/nodes/{name}: {$ref: "cluster.yaml#/paths/~1cluster~1nodes~1%7Bname%7D"}
   /cluster/nodes/{name}/promote: {$ref: "cluster.yaml#/paths/~1cluster~1nodes~1%7Bname%7D~1promote"}
   /cluster/leader: {$ref: "cluster.yaml#/paths/~1cluster~1leader"}
+  /cluster/scrub: {$ref: "cluster.yaml#/paths/~1cluster~1scrub"}
   /cluster/history: {$ref: "cluster.yaml#/paths/~1cluster~1history"}
   /cluster/limits: {$ref: "cluster.yaml#/paths/~1cluster~1limits"}
   /cluster/snapshot: {$ref: "cluster.yaml#/paths/~1cluster~1snapshot"}
