@@ -77,6 +77,9 @@ pub const CORRUPTION_IS_DETECTED: &str = "corruption is detected and reported be
 /// A store is intact after any crash: a node rebuilds it only if it was corrupted.
 pub const KEEPS_WHOLE_STORES: &str = "a node discards its store only if it is corrupt";
 
+/// Corruption that stays accumulates, until a value has no good copy or a node cannot start.
+pub const REPAIRS_ITSELF: &str = "a scrub repairs corrupt values and a corrupt log";
+
 /// Neither a stale disk snapshot nor a running copy of a disk causes the loss of an acknowledged write.
 pub const COPIES_ARE_REJECTED: &str = "a node whose disk was restored or copied is rejected, and stops";
 

@@ -292,6 +292,7 @@ async fn execute<S: Subject>(
             let nodes = processes.into_iter().filter_map(|(machine, live)| Some((machine, live()?.node)));
             program.finish(nodes.collect(), monitor.reporter()).await;
         }
+        cluster.check_self_repair().await;
     }
     let has_late_failure = cluster
         .healthy()

@@ -9,6 +9,7 @@ mod failed_log;
 mod foreign_machines;
 mod log_length;
 mod operators;
+mod self_repair;
 mod upgrades;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -300,6 +300,15 @@ impl FaultModel {
         self.is_untrusted(node) || self.lock().machine(node).log_corruption.is_some()
     }
 
+    /// Names a corrupted segment that a node's log still has.
+    pub(crate) fn corrupt_segment_of(&self, node: u32, drive: &Drive) -> Option<String> {
+        let mut ledger = self.lock();
+        let mut paths = ledger.machine(node).log_corruption.as_ref()?.regions.iter().map(|(path, _)| path);
+        let files = drive.files();
+        let path = paths.find(|path| FileClass::of(path) == FileClass::Segment && files.contains(path))?;
+        Some(path.display().to_string())
+    }
+
     /// Whether everything in a node's store can be read.
     pub fn has_intact_store(&self, node: u32) -> bool {
         !self.lock().machine(node).has_corrupt_store

@@ -16,8 +16,9 @@ use crate::property::{
     ALIVE, ALL_WRITES_COMPLETE, APPLICATION_INVARIANT, APPLICATION_RECOVERS, COPIES_ARE_REJECTED, CORE_LIVENESS,
     CORRUPTION_IS_DETECTED, DEADLINES_COME, DELETES_OLD_STORES, ELECTIONS_ARE_BOUNDED, FAILED_REMOVAL_INVISIBLE,
     HEALTH_MATCHES_PROGRESS, KEEPS_WHOLE_STORES, LIVENESS, NO_FORCED_SPLIT, NO_INTRUDERS, NO_PANIC,
-    NO_SPONTANEOUS_STOP, ONE_IDENTITY, PRIORITY_IS_FOLLOWED, READINESS, REPLICAS_AGREE, SERVES_WITH_A_QUORUM,
-    SLOW_IS_NOT_DOWN, STEADY, STOPS_IN_TIME, STOPS_WHEN_DISK_FAILS, STORE_COUNTS_ITS_ROWS, WIPED_STAYS_OUT,
+    NO_SPONTANEOUS_STOP, ONE_IDENTITY, PRIORITY_IS_FOLLOWED, READINESS, REPAIRS_ITSELF, REPLICAS_AGREE,
+    SERVES_WITH_A_QUORUM, SLOW_IS_NOT_DOWN, STEADY, STOPS_IN_TIME, STOPS_WHEN_DISK_FAILS, STORE_COUNTS_ITS_ROWS,
+    WIPED_STAYS_OUT,
 };
 
 /// The description of a property.
@@ -47,7 +48,7 @@ pub(super) fn property(name: &'static str) -> PropertyDoc {
     PROPERTIES.into_iter().find(|property| property.name == name).unwrap_or(other)
 }
 
-const PROPERTIES: [PropertyDoc; 53] = [
+const PROPERTIES: [PropertyDoc; 54] = [
     PropertyDoc {
         name: APPLICATION_INVARIANT,
         demands: "Every condition that the application passes to `Process::ensure` holds.",
@@ -261,6 +262,14 @@ const PROPERTIES: [PropertyDoc; 53] = [
         broken: "A node discarded a store that no fault had corrupted. Either data that it reported as durable was \
                  not, or the node cannot read what it wrote.",
         source: "the storage contract in the README's table of faults",
+    },
+    PropertyDoc {
+        name: REPAIRS_ITSELF,
+        demands: "After the faults have healed, one pass of the scrubber leaves a running voter with an intact log, \
+                  and without a corrupt value that has a good copy.",
+        broken: "The corruption is still on the disk. Look at whether the scrubber has found it, whether a peer has \
+                 sent its copy, and whether a rewrite or a purge has followed.",
+        source: "the manual's table of faults",
     },
     PropertyDoc {
         name: ONE_IDENTITY,

@@ -66,6 +66,8 @@ pub enum Page {
     Version,
     SlowRequests,
     Clients,
+    /// Starts a pass of the scrubber on all members.
+    Scrub,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -61,6 +61,7 @@ impl Display for ClusterRequest {
             Self::Page(Page::Version) => f.write_str("get the version"),
             Self::Page(Page::SlowRequests) => f.write_str("list the slow requests"),
             Self::Page(Page::Clients) => f.write_str("list the clients"),
+            Self::Page(Page::Scrub) => f.write_str("start a scrub"),
         }
     }
 }

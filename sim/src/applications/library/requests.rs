@@ -62,7 +62,7 @@ async fn request(process: &Process) {
     match process.between(0, 19) {
         0..8 if has(&WRITES) => write(process).await,
         8..12 if has(&READS) => read(process, consistency).await,
-        12..15 if has(&READS) => read_typed(process, consistency).await,
+        draw @ 12..15 if has(&READS) => read_typed(process, consistency, draw == 14).await,
         15..17 if has(&READS) => read_time_twice(process).await,
         17..19 if has(&BACKUPS) => back_up(process, consistency).await,
         19 if has(&DEFRAGMENTATION) => defragment(process).await,
@@ -136,9 +136,13 @@ fn stale_view(process: &Process) -> Option<View> {
     None
 }
 
-async fn read_typed(process: &Process, consistency: Consistency) {
+async fn read_typed(process: &Process, consistency: Consistency, awaits_repair: bool) {
     let freshness = freshness(process, consistency);
     let (call, numbers) = match consistency {
+        _ if awaits_repair => {
+            let call = process.begin("calls of typed::Node::read_with_repair");
+            (call, process.typed.read_with_repair(consistency, |state, _| journal::numbers(state)).await)
+        }
         Consistency::Linearizable => {
             (process.begin("calls of typed::Node::read"), process.typed.read(journal::numbers).await)
         }
@@ -202,6 +206,9 @@ fn unpack(file: &[u8]) -> Result<(u64, Vec<u64>), String> {
 
 /// The other requests check that the state, views and backups survive it.
 async fn defragment(process: &Process) {
+    // Its pass then overlaps a rewrite.
+    process.count("calls of Node::start_scrub");
+    process.node.start_scrub();
     process.count("calls of Node::defragment");
     if let Err(error @ DefragmentError::NoSpace) = process.node.defragment().await {
         process.ensure(process.shared.plan.has_disk_faults(), DEFRAGMENTS, || format!("returns: {error}"));

@@ -66,6 +66,7 @@ fn encode(request: &ClusterRequest, variant: u64) -> Option<(Builder, Option<Val
             return Some((url("/cluster/leader").request("POST"), Some(json!({ "to": to }))));
         }
         ClusterRequest::Page(Page::IndexOptions) => return Some((url("/").request("OPTIONS"), None)),
+        ClusterRequest::Page(Page::Scrub) => return Some((url("/cluster/scrub").request("POST"), None)),
         ClusterRequest::Page(Page::Index) => url("/"),
         ClusterRequest::Page(Page::Version) => url("/version"),
         ClusterRequest::Page(Page::SlowRequests) => url("/cluster/slow"),
@@ -142,6 +143,7 @@ fn decode(exchange: &Exchange, request: &ClusterRequest, json: &Value) -> Option
                 Page::Version => &["etcdserver", "etcdcluster", "storage"],
                 Page::SlowRequests => &["threshold_ms", "requests", "missing"],
                 Page::Clients => &["window_seconds", "clients", "missing"],
+                Page::Scrub => &["started", "missing"],
             };
             required.iter().all(|name| json.get(name).is_some()).then_some(ClusterResponse::Done)?
         }

@@ -191,6 +191,7 @@ fn draw_diagnosis(draw: &mut Draw<'_>) -> ClusterRequest {
             Page::Version,
             Page::SlowRequests,
             Page::Clients,
+            Page::Scrub,
         ])),
     }
 }
