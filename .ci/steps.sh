@@ -300,6 +300,10 @@ step_degradation() {
     with_release tests/bench/degradation/run
 }
 
+step_repair() {
+    with_release tests/bench/repair/run
+}
+
 # Tests that are ignored because they take minutes. They run one at a time, because each can saturate two cores or the
 # disk, and some have deadlines. Then the model of the bootstrap, with more cases.
 step_long() {
