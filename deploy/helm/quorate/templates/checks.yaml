@@ -1,0 +1,100 @@
+{{- /* Renders nothing. Rejects what values.schema.json cannot explain, and changes that would harm the cluster. */}}
+{{- $name := include "quorate.name" . }}
+{{- $namespace := .Release.Namespace }}
+{{- $replicas := int .Values.replicas }}
+{{- $tls := .Values.tls }}
+{{- $auth := .Values.auth }}
+{{- $metrics := .Values.metrics }}
+
+{{- /* The name of a CronJob has at most 52 characters, and ours ends in -backup. */}}
+{{- if not (regexMatch "^[a-z]([-a-z0-9]{0,43}[a-z0-9])?$" $name) }}
+  {{- fail (cat "the name" (quote $name) "must begin with a letter, and have at most 45 lower-case letters, digits"
+    "and hyphens: set fullnameOverride") }}
+{{- end }}
+{{- if has (int .Values.service.port) (list 2380 2381) }}
+  {{- fail "2380 is the port for peers, and 2381 the one for metrics: choose another service.port" }}
+{{- end }}
+
+{{- if and $tls.enabled (not $tls.existingSecret) }}
+  {{- fail "tls.enabled needs certificates: set tls.existingSecret to the name of their Secret" }}
+{{- end }}
+{{- if and (not $tls.enabled) (or $tls.existingSecret $tls.rootSecret $tls.clientCertAuth) }}
+  {{- fail "there are TLS settings, but the cluster would use plaintext: set tls.enabled, or remove them" }}
+{{- end }}
+{{- if and $tls.rootSecret (ne $tls.layout "quorate") }}
+  {{- fail "tls.rootSecret is only for tls.layout=quorate: remove it" }}
+{{- end }}
+
+{{- if not $auth.enabled }}
+  {{- if or $auth.existingSecret $auth.rootPassword $auth.peerToken }}
+    {{- fail "there are credentials, but the cluster would be open to all: set auth.enabled, or remove them" }}
+  {{- end }}
+{{- else if $auth.existingSecret }}
+  {{- if or $auth.rootPassword $auth.peerToken }}
+    {{- fail "auth.existingSecret replaces auth.rootPassword and auth.peerToken: remove it or them" }}
+  {{- end }}
+{{- else if not $auth.rootPassword }}
+  {{- fail "auth.enabled needs a password for root: set auth.existingSecret or auth.rootPassword" }}
+{{- else if and $tls.enabled $auth.peerToken }}
+  {{- fail "with tls.enabled, peers use certificates: remove auth.peerToken" }}
+{{- else if and (not $tls.enabled) (lt (len (trim $auth.peerToken)) 16) }}
+  {{- fail (cat "anyone could bypass authentication at the peer port: set tls.enabled, or an auth.peerToken of at"
+    "least 16 characters") }}
+{{- end }}
+
+{{- if and $metrics.serviceMonitor.enabled (not $metrics.enabled) }}
+  {{- fail "metrics.serviceMonitor scrapes the metrics port: set metrics.enabled" }}
+{{- end }}
+{{- if and $metrics.prometheusRule.enabled (not $metrics.serviceMonitor.enabled) }}
+  {{- fail "metrics.prometheusRule selects the job of the ServiceMonitor: set metrics.serviceMonitor.enabled" }}
+{{- end }}
+
+{{- if .Values.backup.restore }}
+  {{- if gt $replicas 0 }}
+    {{- fail "backup.restore needs a stopped cluster: set replicas=0, or clear backup.restore if it is done" }}
+  {{- end }}
+  {{- if not (or .Values.backup.enabled .Values.backup.existingClaim) }}
+    {{- fail "backup.restore reads the backup volume: set backup.enabled or backup.existingClaim" }}
+  {{- end }}
+{{- end }}
+
+{{- $owned := list "NAME" "DATA_DIR" "API_ADDR" "METRICS_ADDR" "PEER_URL" "ADVERTISE_PEER_URL" "ADVERTISE_CLIENT_URL"
+  "INITIAL_CLUSTER" "INITIAL_CLUSTER_STATE" "INITIAL_CLUSTER_TOKEN" "JOIN" "REPLACE_LOST_MEMBER" "ROOT_PASSWORD_FILE"
+  "CLIENT_CERT_AUTH" "TLS_DIR" "CERT_FILE" "KEY_FILE" "TRUSTED_CA_FILE" }}
+{{- range $owned }}
+  {{- if hasKey $.Values.extraEnv (print "QUORATE_" .) }}
+    {{- fail (printf "the chart derives QUORATE_%s from its other values: remove it from extraEnv" .) }}
+  {{- end }}
+{{- end }}
+
+{{- /* The rest needs `lookup`, which finds nothing under `helm template` and Argo CD. */}}
+{{- with lookup "v1" "ConfigMap" $namespace (print $name "-bootstrapped") }}
+  {{- $hasVolume := false }}
+  {{- range until (int (max $replicas 1)) }}
+    {{- if lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-%d" $name .) }}
+      {{- $hasVolume = true }}
+    {{- end }}
+  {{- end }}
+  {{- if and $.Release.IsInstall (not $hasVolume) }}
+    {{- fail (cat "an earlier installation of" $name "formed a cluster, and its volume claims are gone. To form a new,"
+      "empty cluster, first run: kubectl delete configmap" .metadata.name "--namespace" $namespace) }}
+  {{- end }}
+  {{- $token := dig "metadata" "annotations" "quorate/cluster-token" "" . }}
+  {{- if and $token (ne $token (include "quorate.token" $)) }}
+    {{- fail (cat "the cluster has the token" (quote $token) "and admits no pod with another:"
+      "set clusterToken to it") }}
+  {{- end }}
+{{- end }}
+
+{{- /* A removed member exits, so a ready pod is still a member. */}}
+{{- with and (gt $replicas 0) (lookup "apps/v1" "StatefulSet" $namespace $name) }}
+  {{- range untilStep $replicas (int .spec.replicas) 1 }}
+    {{- $pod := printf "%s-%d" $name . }}
+    {{- range dig "status" "conditions" list (lookup "v1" "Pod" $namespace $pod) }}
+      {{- if and (eq .type "Ready") (eq .status "True") }}
+        {{- fail (cat $pod "is still a member, and the quorum would count it. Before you lower replicas, run: kubectl"
+          "exec --namespace" $namespace (print $name "-0") "-- /quorate member remove" $pod) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}

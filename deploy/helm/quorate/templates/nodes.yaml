@@ -1,0 +1,212 @@
+{{- $name := include "quorate.name" . }}
+{{- $port := int .Values.service.port }}
+{{- $tls := .Values.tls }}
+{{- $domain := "" }}
+{{- with .Values.clusterDomain }}
+{{- $domain = printf ".%s.svc.%s" $.Release.Namespace . }}
+{{- end }}
+{{- /* A kubelet has no client certificate. */}}
+{{- $probe := "port: api" }}
+{{- if $tls.clientCertAuth }}
+{{- $probe = "port: metrics" }}
+{{- else if $tls.enabled }}
+{{- $probe = "port: api, scheme: HTTPS" }}
+{{- end -}}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-peers
+  labels: {app.kubernetes.io/name: {{ $name }}}
+spec:
+  # Gives every pod a DNS name. Nodes must find each other before any of them is ready.
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: {{ $name }}}
+  ports:
+    - {name: peers, port: 2380, targetPort: peers}
+    - {name: api, port: {{ $port }}, targetPort: api}
+    {{- if .Values.metrics.enabled }}
+    - {name: metrics, port: 2381, targetPort: metrics}
+    {{- end }}
+---
+# Any node accepts any request, so clients use this Service and need not know the leader.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  labels: {app.kubernetes.io/name: {{ $name }}}
+  {{- with .Values.service.annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  {{- if ne .Values.service.type "ClusterIP" }}
+  type: {{ .Values.service.type }}
+  {{- end }}
+  selector: {app.kubernetes.io/name: {{ $name }}}
+  ports:
+    - {name: api, port: {{ $port }}, targetPort: api}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $name }}
+  labels: {app.kubernetes.io/name: {{ $name }}}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: {{ $name }}}
+---
+# The nodes that form the cluster. Once the ConfigMap {{ $name }}-bootstrapped exists, it overrides this list.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-bootstrap
+  labels: {app.kubernetes.io/name: {{ $name }}}
+data:
+  QUORATE_INITIAL_CLUSTER: >-
+    {{- range until (int .Values.replicas) }}
+    {{ $name }}-{{ . }}={{ $name }}-{{ . }}.{{ $name }}-peers:2380,
+    {{- end }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {app.kubernetes.io/name: {{ $name }}}
+spec:
+  replicas: {{ int .Values.replicas }}
+  serviceName: {{ $name }}-peers
+  # No node can be ready alone, so OrderedReady would never start the second pod.
+  podManagementPolicy: Parallel
+  # With Parallel, a RollingUpdate stops a pod even if another is down, and ignores the disruption budget. With
+  # OnDelete, run deploy/kubernetes/roll after a change.
+  updateStrategy: {type: {{ .Values.updateStrategy }}}
+  selector:
+    matchLabels: {app.kubernetes.io/name: {{ $name }}}
+  template:
+    metadata:
+      labels:
+        {{- toYaml (merge (dict "app.kubernetes.io/name" $name) .Values.podLabels) | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      # 5 s until no new requests arrive, 10 s for requests in flight, and time to transfer the leadership and to
+      # flush the log.
+      terminationGracePeriodSeconds: 60
+      {{- include "quorate.pod" . | nindent 6 }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ . }}
+      {{- end }}
+      {{- with .Values.affinity }}
+      affinity:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.topologyKeys }}
+      topologySpreadConstraints:
+        {{- range . }}
+        - maxSkew: 1
+          topologyKey: {{ . }}
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: {{ $name }}}
+        {{- end }}
+      {{- end }}
+      containers:
+        - name: quorate
+          {{- include "quorate.container" . | nindent 10 }}
+          # Kubernetes reads these at every start of the container, and the last one wins.
+          envFrom:
+            - configMapRef: {name: {{ $name }}-bootstrap}
+            - configMapRef: {name: {{ $name }}-bootstrapped, optional: true}
+          env:
+            - name: QUORATE_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            {{- include "quorate.identityEnv" . | nindent 12 }}
+            - {name: QUORATE_API_ADDR, value: ":{{ $port }}"}
+            - {name: QUORATE_ADVERTISE_CLIENT_URL, value: "$(QUORATE_NAME).{{ $name }}-peers{{ $domain }}:{{ $port }}"}
+            - {name: QUORATE_REPLACE_LOST_MEMBER, value: "true"}
+            {{- if include "quorate.hasMetricsPort" . }}
+            - {name: QUORATE_METRICS_ADDR, value: ":2381"}
+            {{- end }}
+            {{- if and $tls.enabled (eq $tls.layout "quorate") }}
+            - {name: QUORATE_TLS_DIR, value: /secrets}
+            {{- else if $tls.enabled }}
+            {{- range list "QUORATE" "QUORATE_PEER" }}
+            - {name: {{ . }}_CERT_FILE, value: /secrets/tls.crt}
+            - {name: {{ . }}_KEY_FILE, value: /secrets/tls.key}
+            - {name: {{ . }}_TRUSTED_CA_FILE, value: /secrets/ca.crt}
+            {{- end }}
+            {{- end }}
+            {{- if $tls.clientCertAuth }}
+            - {name: QUORATE_CLIENT_CERT_AUTH, value: "true"}
+            {{- end }}
+            {{- if .Values.auth.enabled }}
+            - {name: QUORATE_ROOT_PASSWORD_FILE, value: /auth/root-password}
+            {{- if not $tls.enabled }}
+            - {name: QUORATE_PEER_TOKEN_FILE, value: /auth/peer-token}
+            {{- end }}
+            {{- end }}
+            {{- if include "quorate.usesPassword" . }}
+            # For the commands that `kubectl exec` runs.
+            {{- include "quorate.passwordEnv" . | nindent 12 }}
+            {{- end }}
+            {{- range $variable, $value := .Values.extraEnv }}
+            {{- /* `quote` alone would print a large number with an exponent. */}}
+            - {name: {{ $variable }}, value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}}
+            {{- end }}
+          ports:
+            - {name: api, containerPort: {{ $port }}}
+            - {name: peers, containerPort: 2380}
+            {{- if include "quorate.hasMetricsPort" . }}
+            - {name: metrics, containerPort: 2381}
+            {{- end }}
+          # The pod serves requests until the other parts of Kubernetes know that it will stop.
+          lifecycle:
+            preStop:
+              sleep: {seconds: 5}
+          # A node is live while it reads its log, or receives the state from other nodes.
+          livenessProbe:
+            httpGet: {path: /livez, {{ $probe }}}
+            periodSeconds: 5
+            timeoutSeconds: 3
+            failureThreshold: 6
+          # The probe includes a linearizable read, which can take seconds on slow disks or between distant nodes.
+          readinessProbe:
+            httpGet: {path: /readyz, {{ $probe }}}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 3
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            {{- if $tls.enabled }}
+            - {name: secrets, mountPath: /secrets, readOnly: true}
+            {{- end }}
+            {{- if .Values.auth.enabled }}
+            - {name: auth, mountPath: /auth, readOnly: true}
+            {{- end }}
+      {{- if or $tls.enabled .Values.auth.enabled }}
+      volumes:
+        {{- if $tls.enabled }}
+        - {name: secrets, secret: {secretName: {{ $tls.existingSecret }}, defaultMode: 0440}}
+        {{- end }}
+        {{- if .Values.auth.enabled }}
+        {{- $keys := $tls.enabled | ternary (list "root-password") (list "root-password" "peer-token") }}
+        {{- $volume := dict "name" "auth" "secret" (include "quorate.authSecret" .) "keys" $keys }}
+        {{- include "quorate.secretVolume" $volume | nindent 8 }}
+        {{- end }}
+      {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .Values.storage.size }}}

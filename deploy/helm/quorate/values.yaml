@@ -1,0 +1,121 @@
+# docs/src/how-to/helm.md has the procedures. Unknown keys are errors.
+
+# The name of the client Service and of the StatefulSet. Default: RELEASE-CHART, where CHART is the alias of a subchart,
+# or RELEASE if that contains CHART. Another name is another cluster.
+fullnameOverride: ""
+
+# Three nodes tolerate one failure, and five tolerate two. Remove a member before you lower the number. 0 stops all.
+replicas: 3
+
+# Keeps clusters apart; it is not a secret. Default: NAMESPACE/NAME. It cannot change after the installation.
+clusterToken: ""
+
+# For the client addresses that the nodes advertise. If empty, these resolve only in the release's namespace.
+clusterDomain: cluster.local
+
+image:
+  # Build the image with `make image`, and push it to your registry.
+  repository: quorate
+  tag: latest
+  pullPolicy: IfNotPresent
+  # Names of Secrets.
+  pullSecrets: []
+
+service:
+  type: ClusterIP
+  # The port for the etcd and REST APIs. Peers use 2380.
+  port: 2379
+  annotations: {}
+
+storage:
+  # Kubernetes does not let an upgrade change the size or the class. To grow a volume, edit its claim.
+  size: 10Gi
+  # Default: the default class of the Kubernetes cluster.
+  className: ""
+  # The data directory on the volume. A restore needs a new one.
+  directory: quorate
+
+tls:
+  # TLS for clients, and mutual TLS for peers. Renewed certificates need no restart.
+  enabled: false
+  existingSecret: ""
+  # The keys of that Secret:
+  # - kubernetes: ca.crt, and tls.crt and tls.key for all pods, as cert-manager writes them.
+  # - quorate: ca.pem, and NAME.pem and NAME-key.pem for each pod and for root, as `quorate tls init` writes them.
+  layout: kubernetes
+  # With the layout quorate: a Secret with ca.pem, root.pem and root-key.pem for the Jobs. Default: existingSecret.
+  rootSecret: ""
+  # Reject clients without a certificate. The probes then use the metrics port.
+  clientCertAuth: false
+
+auth:
+  # Creates the user root, and requires authentication from the first request on. Setting this to false again does not
+  # disable authentication.
+  enabled: false
+  # A Secret with the key root-password and, without TLS, the key peer-token.
+  existingSecret: ""
+  # Instead of existingSecret. Changing this value does not change root's password: run `quorate user passwd root` too.
+  rootPassword: ""
+  # Instead of existingSecret, without TLS: at least 16 characters that protect the peer port.
+  peerToken: ""
+
+metrics:
+  # Serves /metrics at port 2381, without TLS or authentication. The client port always serves it, with both.
+  enabled: false
+  # The next two need the Prometheus Operator. Give them the labels that your Prometheus selects.
+  serviceMonitor:
+    enabled: false
+    interval: 15s
+    labels: {}
+  prometheusRule:
+    enabled: false
+    labels: {}
+  # A ConfigMap for Grafana's sidecar. The dashboard shows all clusters, so enable it in only one release.
+  dashboard:
+    enabled: false
+    labels: {grafana_dashboard: "1"}
+
+backup:
+  enabled: false
+  # In UTC.
+  schedule: "17 3 * * *"
+  keep: 14
+  # Room for one more than `keep`: the oldest backup is removed when the next is complete.
+  size: 20Gi
+  className: ""
+  # Use this volume claim instead of creating one.
+  existingClaim: ""
+  # With `replicas: 0`, restores the file with this name from the backup volume.
+  restore: ""
+
+# OnDelete: an upgrade restarts no pod, and you run deploy/kubernetes/roll after it.
+# RollingUpdate: Kubernetes restarts the pods, but can stop one while another is down, which loses the quorum.
+updateStrategy: OnDelete
+
+# More memory than a busy node uses: a machine that runs short evicts the pods that exceed their request first.
+# The node divides the limit among caches, connections, responses and watchers: see docs/src/reference/limits.md.
+resources:
+  requests: {cpu: 250m, memory: 512Mi}
+  limits: {memory: 1Gi}
+
+# More variables for the nodes, such as `QUORATE_LOG_LEVEL: debug`: see docs/src/reference/flags.md.
+extraEnv: {}
+
+# For the nodes.
+podLabels: {}
+podAnnotations: {}
+priorityClassName: ""
+affinity: {}
+# The pods are spread evenly over the values of each of these node labels, where possible.
+topologyKeys: [kubernetes.io/hostname]
+
+# For the nodes and the Jobs.
+nodeSelector: {}
+tolerations: []
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
