@@ -1,5 +1,5 @@
 # Short names for the commands of CONTRIBUTING.md.
-.PHONY: help install run build pgo-profile static image deb test test-unit test-e2e lint fmt clean
+.PHONY: help install run build pgo-profile static image deb manifests test test-unit test-e2e lint fmt clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 14
@@ -46,6 +46,8 @@ deb: $(if $(BINARY),,$(if $(USE_PGO),pgo-profile)) ## Build a Debian package in 
 	cd $(STAGE)/release && ./quorate man man >/dev/null && gzip -9n man/*.1
 	cd $(STAGE)/release && for shell in bash zsh fish; do ./quorate completions $$shell >completions.$$shell || exit; done
 	CARGO_TARGET_DIR=$(STAGE) cargo deb --locked --package quorate-server --no-build --no-strip --output $(PACKAGES)/ $(DEB_FLAGS)
+manifests: ## Generate deploy/kubernetes* from the Helm chart: needs helm
+	deploy/helm/plain/generate
 
 test: ## The default tests, the simulator's seeds included
 	cargo test --workspace --locked

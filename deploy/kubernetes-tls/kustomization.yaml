@@ -1,8 +1,11 @@
-# ../kubernetes with TLS and login: deploy/kubernetes-tls/make-secrets && kubectl apply -k deploy/kubernetes-tls
+# The cluster of ../kubernetes with TLS and authentication:
+#
+#     deploy/kubernetes-tls/make-secrets && kubectl apply -k deploy/kubernetes-tls
+#
 # After a change, run deploy/kubernetes/roll. New certificates need no restart.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [../kubernetes]
+resources: [quorate.yaml, backup.yaml]
 images:
   # Build the image with `make image`, and push it to your registry.
   - {name: quorate, newName: quorate, newTag: latest}
@@ -26,44 +29,3 @@ secretGenerator:
       - secrets/root-key.pem
   - name: quorate-root
     files: [secrets/ca.pem, secrets/root.pem, secrets/root-key.pem]
-
-patches:
-  - patch: |
-      apiVersion: apps/v1
-      kind: StatefulSet
-      metadata: {name: quorate}
-      spec:
-        template:
-          spec:
-            containers:
-              - name: quorate
-                env:
-                  - {name: QUORATE_TLS_DIR, value: /secrets}
-                  - {name: QUORATE_ROOT_PASSWORD_FILE, value: /secrets/root-password}
-                # A kubelet has no certificate to show. Before you set QUORATE_CLIENT_CERT_AUTH, move the probes to QUORATE_METRICS_ADDR.
-                livenessProbe:
-                  httpGet: {scheme: HTTPS}
-                readinessProbe:
-                  httpGet: {scheme: HTTPS}
-                volumeMounts:
-                  - {name: secrets, mountPath: /secrets, readOnly: true}
-            volumes:
-              - {name: secrets, secret: {secretName: quorate-nodes, defaultMode: 0440}}
-  - patch: |
-      apiVersion: batch/v1
-      kind: CronJob
-      metadata: {name: quorate-backup}
-      spec:
-        jobTemplate:
-          spec:
-            template:
-              spec:
-                containers:
-                  - name: backup
-                    # Only root may make a backup. Its certificate goes on working when its password is changed.
-                    env:
-                      - {name: QUORATE_TLS_DIR, value: /secrets}
-                    volumeMounts:
-                      - {name: secrets, mountPath: /secrets, readOnly: true}
-                volumes:
-                  - {name: secrets, secret: {secretName: quorate-root, defaultMode: 0440}}

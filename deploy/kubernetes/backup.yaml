@@ -1,4 +1,5 @@
-# A backup every night, onto a volume that keeps the newest 14. Copy them to another place, too: this one is lost with the namespace.
+# Generated from deploy/helm by `make manifests`. For its use, see docs/src/how-to/containers.md.
+# Copy the backups to another place, too: this volume is lost with the namespace.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -30,26 +31,28 @@ spec:
         spec:
           restartPolicy: Never
           automountServiceAccountToken: false
+          # The variables of service links would begin with QUORATE_, as ours do.
           enableServiceLinks: false
           securityContext:
-            runAsNonRoot: true
-            runAsUser: 65532
-            runAsGroup: 65532
             fsGroup: 65532
             fsGroupChangePolicy: OnRootMismatch
-            seccompProfile: {type: RuntimeDefault}
+            runAsGroup: 65532
+            runAsNonRoot: true
+            runAsUser: 65532
+            seccompProfile:
+              type: RuntimeDefault
           containers:
             - name: backup
               image: quorate:latest
               imagePullPolicy: IfNotPresent
-              args: [backup, /backups, --keep, "14", --api, "quorate:8080"]
-              resources:
-                requests: {cpu: 100m, memory: 64Mi}
-                limits: {memory: 256Mi}
               securityContext:
                 allowPrivilegeEscalation: false
                 readOnlyRootFilesystem: true
                 capabilities: {drop: [ALL]}
+              resources:
+                requests: {cpu: 100m, memory: 64Mi}
+                limits: {memory: 256Mi}
+              args: [backup, /backups, --keep, "14", --api, "quorate:8080"]
               volumeMounts:
                 - {name: backups, mountPath: /backups}
           volumes:

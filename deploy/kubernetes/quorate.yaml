@@ -1,15 +1,33 @@
-# Three nodes, each with a volume of its own: kubectl apply -f deploy/kubernetes/
-# Build the image with `make image`, and push it to your registry.
-#
-# Any node accepts any request, so clients use the Service `quorate` and need not know the leader. To find the leader, ask any
-# node: GET /cluster/nodes returns it with its address. Pods are not labelled with it: a pod that may patch pods may do much more.
+# Generated from deploy/helm by `make manifests`. For its use, see docs/src/how-to/containers.md.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: quorate
+  labels: {app.kubernetes.io/name: quorate}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: quorate}
+---
+# The nodes that form the cluster. Once the ConfigMap quorate-bootstrapped exists, it overrides this list.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: quorate-bootstrap
+  labels: {app.kubernetes.io/name: quorate}
+data:
+  QUORATE_INITIAL_CLUSTER: >-
+    quorate-0=quorate-0.quorate-peers:2380,
+    quorate-1=quorate-1.quorate-peers:2380,
+    quorate-2=quorate-2.quorate-peers:2380,
+---
 apiVersion: v1
 kind: Service
 metadata:
   name: quorate-peers
   labels: {app.kubernetes.io/name: quorate}
 spec:
-  # Gives every pod a DNS name. Nodes must find each other before any of them is ready: they bootstrap the cluster together.
+  # Gives every pod a DNS name. Nodes must find each other before any of them is ready.
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: quorate}
@@ -17,6 +35,7 @@ spec:
     - {name: peers, port: 2380, targetPort: peers}
     - {name: api, port: 8080, targetPort: api}
 ---
+# Any node accepts any request, so clients use this Service and need not know the leader.
 apiVersion: v1
 kind: Service
 metadata:
@@ -26,17 +45,6 @@ spec:
   selector: {app.kubernetes.io/name: quorate}
   ports:
     - {name: api, port: 8080, targetPort: api}
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: quorate
-  labels: {app.kubernetes.io/name: quorate}
-spec:
-  # Two of three are a quorum.
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app.kubernetes.io/name: quorate}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -48,27 +56,30 @@ spec:
   serviceName: quorate-peers
   # No node can be ready alone, so OrderedReady would never start the second pod.
   podManagementPolicy: Parallel
-  # With Parallel, a RollingUpdate stops a pod even if another is down, and ignores the disruption budget. So after each change of
-  # this file, run deploy/kubernetes/roll.
+  # With Parallel, a RollingUpdate stops a pod even if another is down, and ignores the disruption budget. With
+  # OnDelete, run deploy/kubernetes/roll after a change.
   updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app.kubernetes.io/name: quorate}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: quorate}
+      labels:
+        app.kubernetes.io/name: quorate
     spec:
-      # 5 s until no new requests arrive, 10 s for requests under way, and time to transfer the leadership and to flush the log.
+      # 5 s until no new requests arrive, 10 s for requests in flight, and time to transfer the leadership and to
+      # flush the log.
       terminationGracePeriodSeconds: 60
       automountServiceAccountToken: false
       # The variables of service links would begin with QUORATE_, as ours do.
       enableServiceLinks: false
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -79,23 +90,32 @@ spec:
         - name: quorate
           image: quorate:latest
           imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          # Kubernetes reads these at every start of the container, and the last one wins.
+          envFrom:
+            - configMapRef: {name: quorate-bootstrap}
+            - configMapRef: {name: quorate-bootstrapped, optional: true}
           env:
             - name: QUORATE_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - {name: QUORATE_DATA_DIR, value: /data/quorate}
-            - {name: QUORATE_API_ADDR, value: ":8080"}
             - {name: QUORATE_PEER_URL, value: ":2380"}
+            - {name: QUORATE_ADVERTISE_PEER_URL, value: "$(QUORATE_NAME).quorate-peers:2380"}
+            - {name: QUORATE_INITIAL_CLUSTER_TOKEN, value: "quorate"}
+            - {name: QUORATE_API_ADDR, value: ":8080"}
             - {name: QUORATE_ADVERTISE_CLIENT_URL, value: "$(QUORATE_NAME).quorate-peers:8080"}
-            - name: QUORATE_INITIAL_CLUSTER
-              value: "quorate-0=quorate-0.quorate-peers:2380,quorate-1=quorate-1.quorate-peers:2380,quorate-2=quorate-2.quorate-peers:2380"
+            - {name: QUORATE_REPLACE_LOST_MEMBER, value: "true"}
           ports:
             - {name: api, containerPort: 8080}
             - {name: peers, containerPort: 2380}
-          # The pod serves requests until the other parts of Kubernetes know that it will stop. Since Kubernetes 1.30.
+          # The pod serves requests until the other parts of Kubernetes know that it will stop.
           lifecycle:
             preStop:
               sleep: {seconds: 5}
-          # A node that starts is live, too. The start takes until it has read its log, or has got the state from other nodes.
+          # A node is live while it reads its log, or receives the state from other nodes.
           livenessProbe:
             httpGet: {path: /livez, port: api}
             periodSeconds: 5
@@ -107,15 +127,12 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 3
-          # More memory than a busy node uses: a machine that runs short evicts the pods that exceed their request first.
-          # The node divides the limit among caches, connections, responses and watchers: see "Memory" in docs/src/reference/limits.md.
           resources:
-            requests: {cpu: 250m, memory: 512Mi}
-            limits: {memory: 1Gi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+            limits:
+              memory: 1Gi
+            requests:
+              cpu: 250m
+              memory: 512Mi
           volumeMounts:
             - {name: data, mountPath: /data}
   volumeClaimTemplates:

@@ -24,7 +24,8 @@ fn between<'a>(text: &'a str, from: &str, to: &str) -> &'a str {
 
 const NODES: &str = "deploy/kubernetes/quorate.yaml";
 const BACKUP: &str = "deploy/kubernetes/backup.yaml";
-const WITH_TLS: &str = "deploy/kubernetes-tls/kustomization.yaml";
+const BOOTSTRAPPED: &str = "deploy/kubernetes/once-ready/bootstrapped.yaml";
+const WITH_TLS: &str = "deploy/kubernetes-tls/quorate.yaml";
 
 /// The versions of Kubernetes to check: the oldest that has all fields, and the newest that the tool knows.
 const VERSIONS: [&str; 2] = ["1.30.0", "1.37.0"];
@@ -38,7 +39,7 @@ fn manifests_match_the_schemas() {
                 let text =
                     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
                 assert!(output.status.success(), "{text}");
-                assert_eq!(text.matches(" passed for resource ").count(), 6, "{text}");
+                assert_eq!(text.matches(" passed for resource ").count(), 7, "{text}");
             }
             Err(error) => {
                 return e2e::skip(format_args!(
@@ -57,7 +58,9 @@ fn manifest_variables_are_known_flags() {
     let help = String::from_utf8(output(command).stdout).expect("UTF-8");
     let names =
         manifest.split("name: QUORATE_").skip(1).map(|rest| rest.split([',', '\n', '}']).next().unwrap_or(rest));
-    let names: Vec<_> = names.collect();
+    let maps = read(NODES) + &read(BOOTSTRAPPED);
+    let keys = maps.lines().filter_map(|line| line.strip_prefix("  QUORATE_")?.split(':').next());
+    let names: Vec<_> = names.chain(keys).collect();
     assert!(names.len() > 4, "{names:?}");
     for name in names {
         assert!(help.contains(&format!("[env: QUORATE_{name}=")), "quorate has no variable QUORATE_{name}");
@@ -67,10 +70,9 @@ fn manifest_variables_are_known_flags() {
 #[test]
 fn initial_cluster_matches_the_pods() {
     let manifest = read(NODES);
-    let (_, rest) = manifest.split_once("value: \"quorate-0=").expect("the list");
-    let list = format!("quorate-0={}", rest.split_once('"').expect("its end").0);
-    let pods: Vec<_> = (0..3).map(|pod| format!("quorate-{pod}=quorate-{pod}.quorate-peers:2380")).collect();
-    assert_eq!(list, pods.join(","));
+    let list: Vec<_> = between(&manifest, "QUORATE_INITIAL_CLUSTER: >-", "---").split_whitespace().collect();
+    let pods: Vec<_> = (0..3).map(|pod| format!("quorate-{pod}=quorate-{pod}.quorate-peers:2380,")).collect();
+    assert_eq!(list, pods);
     for line in ["replicas: 3", "serviceName: quorate-peers", "publishNotReadyAddresses: true", "name: quorate-peers"] {
         assert!(manifest.contains(line), "{line}");
     }
@@ -88,7 +90,7 @@ fn a_pod_requests_more_memory_than_the_book_says_a_node_uses() {
     let limits = read("docs/src/reference/limits.md");
     let manifest = read(NODES);
     let used = between(&limits, "| memory | ", " MiB").rsplit(' ').next().expect("a range");
-    let requested = between(between(&manifest, "requests: {cpu", "}"), "memory: ", "Mi");
+    let requested = between(between(&manifest, "requests:\n", "volumeMounts:"), "memory: ", "Mi");
     let mib = |text: &str| text.parse::<u32>().expect(text);
     assert!(mib(requested) > mib(used), "{requested} MiB are requested, and {used} are used");
 }

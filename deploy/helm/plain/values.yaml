@@ -1,0 +1,7 @@
+# The values of deploy/kubernetes. Running clusters depend on the port and on the token, which is a node's default.
+fullnameOverride: quorate
+clusterToken: quorate
+# The manifests do not know their namespace.
+clusterDomain: ""
+service: {port: 8080}
+backup: {enabled: true}
