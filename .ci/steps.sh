@@ -62,6 +62,10 @@ step_workflow() {
     PATH="$conda:$PATH" actionlint .github/workflows/*.yml
 }
 
+step_chart() {
+    tests/deploy/chart/run "$cache"
+}
+
 # Compiles libFuzzer in two translation units. Its build script would parse the C++ library's headers for each file.
 build_libfuzzer() {
     local manifest crate folder level="${fuzz_opt_level:-0}"
@@ -243,6 +247,7 @@ step_monitoring() {
 
 step_manifests() {
     with_tools tests/deploy/manifests/run
+    with_tools tests/deploy/manifests/chart
 }
 
 step_packages() {

@@ -41,6 +41,12 @@ need_conda() {
     from_conda "$@" || not_run "this machine cannot install $1, which needs micromamba and conda-forge"
 }
 
+# Adds helm to PATH, and keeps its files in the current directory.
+need_helm() {
+    need_conda kubernetes-helm=4.2.0
+    export PATH="$conda:$PATH" HELM_{CACHE,CONFIG,DATA}_HOME="$PWD/helm-home"
+}
+
 repository="$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")"
 
 # block_after <file> <pattern> <number>: prints the first code block after the given match of the pattern.

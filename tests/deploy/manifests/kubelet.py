@@ -2,26 +2,32 @@
 
     kubelet.py API_SERVER BINARY
 
-A pod named NAME-N gets the address 127.0.1.N+1, and a volume claim or a secret is a folder in ./volumes. A pod does not run while there is a
-file ./broken/POD. The file ./events gets a line whenever a running pod is stopped on request: its name, and how many others were ready.
-./POD.env has the variables of a pod.
+The pod of a StatefulSet gets its address from /etc/hosts, and a volume claim is a folder in ./volumes. A claim is bound
+when a pod uses it. A pod does not run while there is a file ./broken/POD. The file ./events gets a line whenever a
+running pod is stopped on request: its name, and how many others of its StatefulSet were ready. ./POD.env has the
+variables of a pod.
 """
 
 import base64
 import json
 import os
+import re
+import socket
 import ssl
 import subprocess
 import sys
 import time
+import urllib.error
 import urllib.request
 
 server, binary = sys.argv[1:]
-PODS = "/api/v1/namespaces/default/pods"
+NAMESPACE = "/api/v1/namespaces/default"
+PODS = f"{NAMESPACE}/pods"
 # The test's API server has a self-signed certificate, and a kubelet's probes verify no certificates.
 opener = urllib.request.build_opener(
     urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=ssl._create_unverified_context())
 )
+# For each pod's uid, the processes by the names of their containers.
 processes, reported, stopping = {}, {}, set()
 
 
@@ -33,16 +39,23 @@ def call(method, path, body=None):
 
 
 def address(pod):
-    return f"127.0.1.{int(pod['metadata']['name'].rsplit('-', 1)[1]) + 1}"
+    return socket.gethostbyname(f"{pod['spec']['hostname']}.{pod['spec']['subdomain']}")
 
 
-def mount_secret(source):
+def folder_of(pod, volume):
+    if "secret" in volume:
+        return f"mounts/{pod['metadata']['uid']}/{volume['name']}"
+    return f"volumes/{volume['persistentVolumeClaim']['claimName']}"
+
+
+def mount_secret(folder, source):
     """As a kubelet does: each file is a link through `..data`, and that link is replaced when the secret changes."""
-    secret = call("GET", f"/api/v1/namespaces/default/secrets/{source['secretName']}")
-    folder, version = f"volumes/{source['secretName']}", f"..{secret['metadata']['resourceVersion']}"
+    secret = call("GET", f"{NAMESPACE}/secrets/{source['secretName']}")
+    version = f"..{secret['metadata']['resourceVersion']}"
     if not os.path.exists(f"{folder}/{version}"):
+        files = {item["path"]: secret["data"][item["key"]] for item in source.get("items", [])} or secret["data"]
         os.makedirs(f"{folder}/{version}")
-        for name, data in secret["data"].items():
+        for name, data in files.items():
             with open(f"{folder}/{version}/{name}", "wb") as file:
                 file.write(base64.b64decode(data))
                 os.fchmod(file.fileno(), source["defaultMode"])
@@ -52,26 +65,42 @@ def mount_secret(source):
         os.replace(f"{folder}/..new", f"{folder}/..data")
 
 
-def folder_of(volume):
-    name = volume["secret"]["secretName"] if "secret" in volume else volume["persistentVolumeClaim"]["claimName"]
-    return f"volumes/{name}"
+def mount_claim(folder, source):
+    call("PATCH", f"{NAMESPACE}/persistentvolumeclaims/{source['claimName']}/status", {"status": {"phase": "Bound"}})
+    os.makedirs(folder, exist_ok=True)
 
 
-def start(pod):
-    name, (container,) = pod["metadata"]["name"], pod["spec"]["containers"]
-    folders = {volume["name"]: folder_of(volume) for volume in pod["spec"]["volumes"]}
+def variables_of(pod, container):
+    """Read at every start of a container. A later source overrides an earlier one."""
+    variables = {}
+    for source in container.get("envFrom", []):
+        try:
+            variables |= call("GET", f"{NAMESPACE}/configmaps/{source['configMapRef']['name']}")["data"]
+        except urllib.error.HTTPError as error:
+            if error.code != 404 or not source["configMapRef"].get("optional"):
+                raise
+    for variable in container.get("env", []):
+        value = pod["metadata"]["name"] if "valueFrom" in variable else variable["value"]
+        variables[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda found: variables.get(found[1], found[0]), value)
+    return variables
+
+
+def start(pod, container):
+    name, folders = pod["metadata"]["name"], {}
+    for volume in pod["spec"].get("volumes", []):
+        folders[volume["name"]] = folder_of(pod, volume)
+        if "persistentVolumeClaim" in volume:
+            mount_claim(folders[volume["name"]], volume["persistentVolumeClaim"])
 
     def here(value):
-        for mount in container["volumeMounts"]:
-            folder = folders[mount["name"]]
-            os.makedirs(folder, exist_ok=True)
+        for mount in container.get("volumeMounts", []):
             if value.startswith(mount["mountPath"]):
-                return folder + value.removeprefix(mount["mountPath"])
-        return address(pod) + value if value.startswith(":") else value.replace("$(QUORATE_NAME)", name)
+                return folders[mount["name"]] + value.removeprefix(mount["mountPath"])
+        return address(pod) + value if value.startswith(":") and "subdomain" in pod["spec"] else value
 
     # The timeouts suit a busy machine.
     variables = {"QUORATE_ELECTION_TIMEOUT_MIN_MS": "1000", "QUORATE_ELECTION_TIMEOUT_MAX_MS": "2000"}
-    variables |= {variable["name"]: here(variable.get("value", name)) for variable in container.get("env", [])}
+    variables |= {key: here(value) for key, value in variables_of(pod, container).items()}
     with open(f"{name}.env", "w") as file:
         file.writelines(f"{key}={value}\n" for key, value in variables.items())
     with open(f"{name}.log", "a") as log:
@@ -79,13 +108,14 @@ def start(pod):
 
 
 def is_ready(pod):
-    (container,) = pod["spec"]["containers"]
+    container = pod["spec"]["containers"][0]
     if "readinessProbe" not in container:
         return False
     probe = container["readinessProbe"]["httpGet"]
     (port,) = (port["containerPort"] for port in container["ports"] if port["name"] == probe["port"])
     try:
-        return opener.open(f"{probe['scheme'].lower()}://{address(pod)}:{port}{probe['path']}", timeout=2).status == 200
+        url = f"{probe['scheme'].lower()}://{address(pod)}:{port}{probe['path']}"
+        return opener.open(url, timeout=2).status == 200
     except OSError:
         return False
 
@@ -98,39 +128,54 @@ def report(pod, phase, ready):
         reported[uid] = (phase, ready)
 
 
+def running(pod):
+    return [process for process in processes.get(pod["metadata"]["uid"], {}).values() if process.poll() is None]
+
+
 def end(pod, pods):
     name, uid = pod["metadata"]["name"], pod["metadata"]["uid"]
-    process = processes.get(uid)
-    if process is None or process.poll() is not None:
+    if not running(pod):
         call("DELETE", f"{PODS}/{name}", {"gracePeriodSeconds": 0, "preconditions": {"uid": uid}})
     elif uid not in stopping:
-        others = [other for other in pods if "deletionTimestamp" not in other["metadata"] and is_ready(other)]
+        siblings = [other for other in pods if other["spec"].get("subdomain") == pod["spec"].get("subdomain")]
+        others = [other for other in siblings if "deletionTimestamp" not in other["metadata"] and is_ready(other)]
         with open("events", "a") as events:
             print(name, len(others), file=events)
         stopping.add(uid)
-        process.terminate()
+        for process in running(pod):
+            process.terminate()
+
+
+def run_containers(pod):
+    started, policy = processes.setdefault(pod["metadata"]["uid"], {}), pod["spec"]["restartPolicy"]
+    has_ended = True
+    for container in pod["spec"]["containers"]:
+        process = started.get(container["name"])
+        if process is not None and process.poll() is None:
+            has_ended = False
+        elif process is None or policy == "Always" or (policy == "OnFailure" and process.returncode):
+            started[container["name"]] = start(pod, container)
+            has_ended = False
+    if has_ended:
+        report(pod, "Failed" if any(process.returncode for process in started.values()) else "Succeeded", False)
+    else:
+        report(pod, "Running", is_ready(pod))
 
 
 def tend(pod):
-    name, uid = pod["metadata"]["name"], pod["metadata"]["uid"]
-    process = processes.get(uid)
-    for volume in pod["spec"]["volumes"]:
+    name = pod["metadata"]["name"]
+    for volume in pod["spec"].get("volumes", []):
         if "secret" in volume:
-            mount_secret(volume["secret"])
+            mount_secret(folder_of(pod, volume), volume["secret"])
     if "nodeName" not in pod["spec"]:
         call("POST", f"{PODS}/{name}/binding", {"metadata": {"name": name}, "target": {"name": "machine"}})
     elif os.path.exists(f"broken/{name}"):
-        if process is not None:
+        for process in running(pod):
             process.kill()
             process.wait()
         report(pod, "Running", False)
-    elif process is not None and process.poll() is None:
-        report(pod, "Running", is_ready(pod))
-    elif process is not None and pod["spec"]["restartPolicy"] == "Never":
-        report(pod, "Failed" if process.returncode else "Succeeded", False)
     else:
-        processes[uid] = start(pod)
-        report(pod, "Running", False)
+        run_containers(pod)
 
 
 try:
@@ -138,10 +183,15 @@ try:
         time.sleep(0.5)
         try:
             pods = call("GET", PODS)["items"]
-            for pod in pods:
-                end(pod, pods) if "deletionTimestamp" in pod["metadata"] else tend(pod)
         except OSError as error:
             print(error, flush=True)
+            continue
+        for pod in pods:
+            try:
+                end(pod, pods) if "deletionTimestamp" in pod["metadata"] else tend(pod)
+            except OSError as error:
+                print(pod["metadata"]["name"], error, flush=True)
 finally:
-    for process in processes.values():
-        process.kill()
+    for started in processes.values():
+        for process in started.values():
+            process.kill()
