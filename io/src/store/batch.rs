@@ -16,7 +16,7 @@ use super::cached_rows::{CacheSlot, StaleSlots};
 use super::key::BatchKey;
 use super::layer::{BatchRow, MemLayer, WriteSet};
 use super::read_cache::ReadCache;
-use super::system_state::{SystemState, counts_restores};
+use super::system_state::SystemState;
 use super::tail::{StoreTail, split_tail};
 use super::view::{StoreSetup, StoreView, with_values};
 use crate::tuning::storage::{APPLY, LAYER};
@@ -67,17 +67,11 @@ impl ApplyBatch {
 
     /// Whether the command with this stamp is not a duplicate, and so must be applied.
     pub(crate) fn is_first(&mut self, stamp: &Stamp) -> bool {
-        let is_member = self.position.membership.membership.members.contains_key(&stamp.origin);
-        Arc::make_mut(&mut self.system.writes).begin(stamp, is_member)
+        self.system.is_first(stamp, &self.position.membership)
     }
 
     pub(crate) fn set_membership(&mut self, membership: StoredMembership) {
-        // A node that was just removed may still complete its writes in flight.
-        let known = [&self.position.membership.membership, &membership.membership];
-        Arc::make_mut(&mut self.system.writes).retain(|id| known.iter().any(|it| it.members.contains_key(&id)));
-        if counts_restores(&membership) && !known[0].leads_to(known[1]) {
-            self.system.restores += 1;
-        }
+        self.system.change_membership(&self.position.membership, &membership);
         self.position.membership = Arc::new(membership);
     }
 

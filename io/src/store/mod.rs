@@ -30,6 +30,7 @@
 //! - Files: `directory`, `open`, `removal`, `values`; the index: `blocks`, `redb`, `index`, `counts`.
 //! - Commits, installs and rewrites: `writer`, `transaction`, `builder`, `rewrite`; their scheduling: `pacer`, `gc`.
 //! - Corrupt values: `read_scope`, `tail_origin`, `scrub`, `corrupt_values`, `patches`; for a peer: `copy_search`.
+//! - Reading the corrupt directory of a stopped node: `salvage`.
 //!
 //! # Guarantees under disk faults
 //!
@@ -88,6 +89,7 @@ mod read_scope;
 mod redb;
 mod removal;
 mod rewrite;
+pub mod salvage;
 mod scan;
 mod scrub;
 mod system_state;

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use quorate_core::StoredMembership;
 use quorate_core::cluster_time::ClusterTime;
 use quorate_core::exactly_once::AppliedWrites;
 use quorate_core::state_keys as keys;
+use quorate_core::{Context, LogId, Stamp, StoredMembership};
 
 use super::base::{ApplyState, BaseView};
 use super::{Result, StoreError};
@@ -32,7 +32,7 @@ fn unreadable(what: &str, row: &Bytes) -> StoreError {
 }
 
 /// Whether all members count restores.
-pub(super) fn counts_restores(membership: &StoredMembership) -> bool {
+fn counts_restores(membership: &StoredMembership) -> bool {
     membership.membership.feature_level() >= RESTORES_LEVEL
 }
 
@@ -62,6 +62,27 @@ impl SystemState {
         let (term, index) = position.applied.map_or((0, 0), |last| (last.term, last.index));
         let is_restored = term == 0 && index > 0 && counts_restores(&position.membership);
         Self { time: self.time.in_term(term), restores: self.restores + u64::from(is_restored), ..self }
+    }
+
+    /// Records a write. Returns whether it is not a duplicate, and so must be applied.
+    pub(super) fn is_first(&mut self, stamp: &Stamp, membership: &StoredMembership) -> bool {
+        let is_member = membership.membership.members.contains_key(&stamp.origin);
+        Arc::make_mut(&mut self.writes).begin(stamp, is_member)
+    }
+
+    pub(super) fn change_membership(&mut self, old: &StoredMembership, new: &StoredMembership) {
+        // A node that was just removed may still complete its writes in flight.
+        let known = [&old.membership, &new.membership];
+        Arc::make_mut(&mut self.writes).retain(|id| known.iter().any(|it| it.members.contains_key(&id)));
+        if counts_restores(new) && !old.membership.leads_to(&new.membership) {
+            self.restores += 1;
+        }
+    }
+
+    /// The context that the state machine gets for an entry.
+    pub(crate) fn context(&self, at: LogId, membership: &StoredMembership) -> Context {
+        let version = membership.membership.machine_version();
+        Context::new(at).as_version(version).at(self.time.now()).after_restores(self.restores)
     }
 
     /// The rows that differ from `before`.

@@ -299,8 +299,7 @@ struct PublishedBatch {
 
 /// The context that the state machine gets for an entry.
 fn context(at: LogId, batch: &ApplyBatch) -> Context {
-    let version = batch.position.membership.membership.machine_version();
-    Context::new(at).as_version(version).at(batch.system.time.now()).after_restores(batch.system.restores)
+    batch.system.context(at, &batch.position.membership)
 }
 
 /// Converts a panic of the state machine into its message.
