@@ -41,6 +41,7 @@
 //! | [`auth`] | users, roles and permissions |
 //! | `idempotency` | cached responses for [retried requests](IdempotentCommand) |
 //! | `etcd`, `cutover` | etcd's snapshots and data directories; the end of a migration from them |
+//! | `salvage` | a consistent store from a state that has lost rows or values |
 //!
 //! # Rows
 //!
@@ -73,6 +74,8 @@ mod members;
 mod mvcc;
 mod quota;
 mod rows;
+#[doc(hidden)]
+pub mod salvage;
 mod stats;
 #[cfg(test)]
 mod tests;

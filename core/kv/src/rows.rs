@@ -100,6 +100,10 @@ impl RevisionCounter {
     }
 
     pub(crate) fn write(self, state: &mut (impl StateMut + ?Sized)) {
+        state.put(Bytes::from_static(REVISION), self.encode());
+    }
+
+    pub(crate) fn encode(self) -> Bytes {
         let mut bytes = Vec::with_capacity(25);
         bytes.put_u64_le(self.revision);
         if self.written != 0 || self.added.is_some() || self.is_sweeping {
@@ -109,7 +113,7 @@ impl RevisionCounter {
             bytes.put_u64_le(added);
         }
         bytes.extend(self.is_sweeping.then_some(1));
-        state.put(Bytes::from_static(REVISION), bytes.into());
+        bytes.into()
     }
 }
 

@@ -174,7 +174,7 @@ struct ResponseMessage {
 }
 
 impl AuthCommand {
-    pub(super) fn matches(bytes: &Bytes) -> bool {
+    pub(crate) fn matches(bytes: &Bytes) -> bool {
         bytes.starts_with(&TAG)
     }
 

@@ -32,7 +32,7 @@ pub(crate) use self::role_keys::NoCache;
 // For our own crates: they may change in any release.
 #[doc(hidden)]
 pub use self::role_keys::{RoleCache, RoleKeys};
-pub(crate) use self::users::{AUTH_STATUS, USER};
+pub(crate) use self::users::{AUTH_STATUS, ROLE, USER};
 pub use self::users::{Access, AuthStatus, Permission, ROOT, Role, User};
 use crate::command::legacy;
 use crate::revision;

@@ -21,7 +21,7 @@ pub const ROOT: &str = "root";
 
 pub(crate) const AUTH_STATUS: &[u8] = b"mlogin";
 pub(crate) const USER: u8 = b'u';
-const ROLE: u8 = b'r';
+pub(crate) const ROLE: u8 = b'r';
 
 /// Whether authentication is enabled, and the auth revision.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

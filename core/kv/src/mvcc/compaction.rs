@@ -24,7 +24,7 @@ use crate::rows::{RevisionCounter, row};
 use crate::tuning::APPLY;
 use crate::{V4_WORK_BUDGET, V7_COMPACTION_PACE};
 
-const CURSOR: &[u8] = b"mremoving";
+pub(crate) const CURSOR: &[u8] = b"mremoving";
 
 /// What triggers a step.
 #[derive(Clone, Copy)]

@@ -24,7 +24,7 @@ use super::record::Revision;
 use crate::KeyRange;
 use crate::rows::{RevisionCounter, key_of, row};
 
-const FRAGMENT: u8 = b'x';
+pub(crate) const FRAGMENT: u8 = b'x';
 pub(crate) const RANGE_TOMBSTONE: u8 = b'y';
 
 /// A delete that is in effect, and whose events are not all in the history yet.

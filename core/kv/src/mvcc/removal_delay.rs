@@ -17,7 +17,7 @@ use super::range_tombstone::RangeTombstone;
 use crate::rows::nanos;
 use crate::tuning::APPLY;
 
-const DELAYED: &[u8] = b"mdelayed";
+pub(crate) const DELAYED: &[u8] = b"mdelayed";
 
 /// The first revision whose rows must not be removed yet.
 pub fn delayed_revision(state: &(impl StateRef + ?Sized)) -> Option<u64> {

@@ -23,7 +23,7 @@ use crate::V4_WORK_BUDGET;
 use crate::rows::{RevisionCounter, nanos};
 use crate::tuning::APPLY;
 
-const RETENTION: &[u8] = b"mretention";
+pub(crate) const RETENTION: &[u8] = b"mretention";
 const VOLUME: &[u8] = b"mvolume";
 /// The rows that configure the retention.
 pub(crate) const SETTINGS: [&[u8]; 2] = [RETENTION, VOLUME];
@@ -32,7 +32,7 @@ const OUTGROWN: &[u8] = b"moutgrown";
 const PART_OF_VOLUME: u64 = 8;
 const PART_OF_QUOTA: u64 = 4;
 const BYTES_MIN: u64 = 64 << 20;
-const MARK: u8 = b's';
+pub(crate) const MARK: u8 = b's';
 
 /// How much history the store keeps. It compacts the rest automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
