@@ -58,7 +58,7 @@ pub enum StartError {
         "{damage}. The log of this node lacks entries up to {}, and no other member is known that could have the \
          state. Nothing was changed. If there are other members, configure this node to join one of them: \
          it gets the state from there. Else restore all of {} from a copy; or move it away, and bootstrap a new \
-         cluster from a backup", snapshot.index, dir.display()
+         cluster from a backup. `quorate repair` writes one from what is readable", snapshot.index, dir.display()
     )]
     StateLost {
         /// The data directory.
@@ -151,7 +151,8 @@ pub enum StopError {
     /// A durable log entry is corrupt. It was not sent or applied.
     #[error(
         "{}: {what}. Do not start this node with this directory again: remove the node from the cluster, move the \
-         directory away, and join it again with an empty one", dir.display()
+         directory away, and join it again with an empty one. If no other node has the data, `quorate repair` salvages \
+         what is readable", dir.display()
     )]
     LogDamaged {
         /// The data directory.

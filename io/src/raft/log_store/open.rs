@@ -59,7 +59,8 @@ fn recovery_advice(damage: &LogCorruption) -> &'static str {
         ""
     } else {
         ". Do not start this node with this directory again: remove the node from the cluster, move the \
-             directory away, and join it again with an empty one"
+             directory away, and join it again with an empty one. If no other node has the data, `quorate repair` \
+             salvages what is readable"
     }
 }
 

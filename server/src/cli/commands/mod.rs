@@ -18,6 +18,8 @@ mod member_wait;
 mod migrate;
 mod process_tree;
 pub(crate) mod ready;
+mod repair;
+mod repair_report;
 pub(crate) mod request;
 pub(crate) mod restore;
 mod status;

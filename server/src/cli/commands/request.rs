@@ -17,6 +17,7 @@ use super::maintenance::MaintenanceCmd;
 use super::manual::{CommandBuilder, Completions, ManPages};
 use super::migrate::Migrate;
 use super::ready::Ready;
+use super::repair::Repair;
 use super::status::Status;
 use super::tls::{self, TlsCmd};
 use super::verify::Verify;
@@ -71,6 +72,8 @@ pub(crate) enum AdminCmd {
     Inspect(Inspect),
     /// Verify all checksums of a backup without restoring it, and print a summary
     Verify(Verify),
+    /// Salvage what is readable in the data directory of a stopped node into a backup, and list what is lost
+    Repair(Repair),
     /// Print a shell completion script
     Completions(Completions),
     /// Write the man pages to a directory
@@ -109,6 +112,7 @@ impl Request {
             AdminCmd::Lock(command) => return command.run(console).await,
             AdminCmd::LockGuard(command) => return command.run().await,
             AdminCmd::Verify(command) => return command.run(console).await,
+            AdminCmd::Repair(command) => return command.run(console).await,
             AdminCmd::Migrate(command) => return command.run(console).await,
             AdminCmd::Status(command) => return command.run(console).await,
             AdminCmd::Member(command) => return command.run(console).await,

@@ -48,6 +48,8 @@ pub(crate) mod code {
     pub(crate) const FORBIDDEN: u8 = 27;
     /// The TLS handshake failed, or a certificate is invalid. Nothing was changed.
     pub(crate) const TLS: u8 = 28;
+    /// `quorate repair` has written a backup that lacks lost data.
+    pub(crate) const INCOMPLETE: u8 = 29;
 }
 
 /// Why a command failed: a one-line message and an exit code.

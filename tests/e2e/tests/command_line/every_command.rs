@@ -48,6 +48,7 @@ const USES: &[(&str, &str)] = &[
     ("verify", r#""b$c0""#),
     ("restore", r#""b$c0" --data-dir "d$c0""#),
     ("inspect", r#""d$c0""#),
+    ("repair", r#""d$c0" "s$c0""#),
     // The check fails without etcd's data, and prints its report.
     ("migrate", r#"--check --data-dir "d$c0" | cat"#),
     ("import", r#""i$c0" --from $QUORATE_API"#),

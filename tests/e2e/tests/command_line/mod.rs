@@ -6,6 +6,7 @@ mod every_command;
 mod keys;
 mod lock;
 mod maintenance;
+mod repair;
 mod shell;
 mod tls;
 mod users;
