@@ -71,6 +71,11 @@ impl SalvagedWal {
         self.is_torn
     }
 
+    /// The last entry that is known to exist.
+    pub fn last(&self) -> Option<LogId> {
+        self.last
+    }
+
     /// Whether the WAL has every entry from the cluster's first one up to `applied`, and so can replace the store.
     pub fn is_complete_to(&self, applied: Option<LogId>) -> bool {
         let last = applied.max(self.purged).map_or(0, |last| last.index);

@@ -127,7 +127,8 @@ fn lock_stopped(dir: &Path) -> CmdResult<Vec<File>> {
 fn best_state(disk: &DynDisk, dir: &Path, wal: &SalvagedWal) -> Result<Salvaged, StoreError> {
     match SalvagedState::open(disk, dir) {
         Ok(state) => {
-            let has_alternative = wal.is_complete_to(state.applied());
+            // A store whose position is lost may have any of the entries.
+            let has_alternative = wal.is_complete_to(state.applied().or(wal.last()));
             let salvaged = complete(state, wal)?;
             if !has_alternative || (salvaged.given_up.losses.is_empty() && salvaged.replayed.lost.is_empty()) {
                 return Ok(salvaged);
