@@ -180,7 +180,7 @@ impl Invocation {
                 let source = BackupSource { api: api.into(), stale, format };
                 admin(AdminCmd::Backup(BackupJob { path, keep, source, output: output.format }))
             }
-            Some(CliCommand::Ready(Ready { output: TEXT, api })) => Self::Ready { api: api.into() },
+            Some(CliCommand::Ready(Ready { wait: None, output: TEXT, api })) => Self::Ready { api: api.into() },
             Some(CliCommand::Ready(ready)) => admin(AdminCmd::Ready(ready)),
             Some(CliCommand::Bench(bench)) => Self::Bench(bench),
             Some(CliCommand::Restore { file, options, node }) => {

@@ -13,7 +13,6 @@ metadata:
     helm.sh/hook-weight: "-2"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
-  # Kubernetes restarts each container until its node is ready.
   backoffLimit: 1000
   activeDeadlineSeconds: 3600
   template:
@@ -26,7 +25,7 @@ spec:
         {{- range $ordinal := until (int .Values.replicas) }}
         - name: node-{{ $ordinal }}
           {{- include "quorate.container" $ | nindent 10 }}
-          args: [ready, --api, "{{ $name }}-{{ $ordinal }}.{{ $name }}-peers:{{ int $.Values.service.port }}"]
+          args: [ready, --wait, 10m, --api, "{{ $name }}-{{ $ordinal }}.{{ $name }}-peers:{{ int $.Values.service.port }}"]
           resources:
             requests: {cpu: 10m, memory: 16Mi}
             limits: {memory: 128Mi}

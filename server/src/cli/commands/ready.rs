@@ -1,14 +1,22 @@
 //! `quorate ready`: a readiness probe for images without a shell.
 
+use std::time::Duration;
+
 use clap::Args;
 use serde_json::json;
+use tokio::time::Instant;
 
-use crate::cli::common::{AdminError, ApiFlag, CmdResult, OutputFlag, Report};
+use crate::cli::common::{AdminError, ApiFlag, CmdResult, OutputFlag, Report, duration};
 use crate::client::{self, Endpoints, RestRequest};
 
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "Examples:\n  quorate ready --api localhost:8081")]
+#[command(after_help = "Examples:\n  quorate ready --api localhost:8081\n  quorate ready --wait 5m")]
 pub(crate) struct Ready {
+    /// Keep probing for this long until the node is ready [default: probe once]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub(crate) wait: Option<Duration>,
     #[command(flatten)]
     pub(crate) output: OutputFlag,
     #[command(flatten)]
@@ -18,7 +26,15 @@ pub(crate) struct Ready {
 impl Ready {
     /// Returns the text to print.
     pub(super) async fn run(self) -> CmdResult<String> {
-        let text = ready(&self.api.into()).await?;
+        let api = self.api.into();
+        let started = Instant::now();
+        let text = loop {
+            match ready(&api).await {
+                Err(_) if self.wait.is_some_and(|wait| started.elapsed() < wait) => {}
+                result => break result?,
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        };
         Ok(Report { raw: text.clone(), text, json: json!({ "ready": true }) }.render(self.output.format))
     }
 }

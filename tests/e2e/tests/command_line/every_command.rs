@@ -123,7 +123,7 @@ fn every_command_prints_json_without_control_characters() {
     cluster.start(0);
     let sh = Shell::of(&cluster);
     let mut new = Node::new("n2", cluster.directory());
-    sh.wait_ok("quorate ready");
+    sh.ok("quorate ready --wait 1m");
     start_node(&mut new, &[&timeouts[..], &["--initial-cluster-state=existing"]].concat());
     sh.wait_ok(&format!("quorate ready --api 127.0.0.1:{} 2>&1 | grep admitted", new.api_port));
     let sh = prepared(&sh, &sh.ok("quorate lease grant 1h -o raw"), new.peer_port);
