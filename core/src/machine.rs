@@ -59,6 +59,16 @@ pub trait StateRef {
         self.range(from, to, &mut |key, value| each(key, value.clone().into()));
     }
 
+    /// The last key from `from` to `to`. A node does not read its value.
+    fn last_key(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Option<Bytes> {
+        let mut last = None;
+        self.range_back(from, to, &mut |key, _| {
+            last = Some(key.clone());
+            false
+        });
+        last
+    }
+
     /// The number of keys from `from` to `to`. Scans them, unless they are within a [counted prefix](Layout::counted).
     fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> u64 {
         let mut count = 0;

@@ -154,6 +154,10 @@ impl StateRef for ApplyBatch {
         self.view.walk(&self.changes, (from, to), ScanDirection::Reverse, &|| true, &mut with_values(each));
     }
 
+    fn last_key(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Option<Bytes> {
+        self.view.last_key_with(&self.changes, (from, to))
+    }
+
     fn get_value(&self, key: &[u8]) -> Option<Value> {
         let slot = CacheSlot::of(&self.view.setup.layout, key);
         if slot.is_some_and(|slot| !self.stale.contains(slot)) {

@@ -219,6 +219,16 @@ impl StoreView {
         Ok(Some(count.wrapping_add_signed(in_batch.chain(in_layers).sum())))
     }
 
+    /// The last key in a range, including `changes`.
+    pub(super) fn last_key_with(&self, changes: &WriteSet, range: KeyBounds<'_>) -> Option<Bytes> {
+        let mut last = None;
+        self.walk(changes, range, Reverse, &|| true, &mut |key, _| {
+            last = Some(key.clone());
+            false
+        });
+        last
+    }
+
     /// Calls `each` for the state machine's pairs in a range, including `changes`. Calls `charge` for each tombstone,
     /// and stops if it returns `false`.
     pub(super) fn walk(
@@ -284,6 +294,10 @@ impl StateRef for StoreView {
 
     fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
         self.walk(&WriteSet::default(), (from, to), Reverse, &|| true, &mut with_values(each));
+    }
+
+    fn last_key(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Option<Bytes> {
+        self.last_key_with(&WriteSet::default(), (from, to))
     }
 
     fn get_value(&self, key: &[u8]) -> Option<Value> {

@@ -68,11 +68,9 @@ pub(crate) fn keep_pace(state: &mut dyn StateMut, version: u32, before: Revision
     let (factor, new_bytes) = if version < V7_COMPACTION_PACE { (2, 0) } else { (4, command.bytes) };
     let after = RevisionCounter::read(state).unwrap_or_default();
     let [first, last] = [0, u32::MAX].map(|sub| change_row(Revision { main: before.revision + 1, sub }));
-    let mut added = 0;
-    state.range_back(Bound::Included(&first), Bound::Included(&last), &mut |row, _| {
-        added = revision_of(row).map_or(0, |at| u64::from(at.sub) + 1);
-        false
-    });
+    // That row holds the replaced value, which may be corrupt on all nodes.
+    let newest = state.last_key(Bound::Included(&first), Bound::Included(&last));
+    let added = newest.and_then(|row| revision_of(&row)).map_or(0, |at| u64::from(at.sub) + 1);
     let is_batch = factor * added > APPLY.compaction_write_rows.get();
     let Some(mut history) = HistoryState::read(state).filter(|_| is_batch) else { return };
     let written = after.written.saturating_sub(before.written) + new_bytes;

@@ -180,6 +180,15 @@ impl StateRef for SalvagedState {
         self.walk((from, to), Reverse, &mut with_values(each));
     }
 
+    fn last_key(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Option<Bytes> {
+        let mut last = None;
+        self.walk((from, to), Reverse, &mut |key, _| {
+            last = Some(key.clone());
+            false
+        });
+        last
+    }
+
     fn get_value(&self, key: &[u8]) -> Option<Value> {
         if let Some(change) = self.changes.get(&stored(key)[..]) {
             return change.clone();

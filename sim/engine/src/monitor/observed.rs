@@ -301,6 +301,10 @@ impl StateRef for ChangeRecorder<'_> {
         count
     }
 
+    fn last_key(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Option<Bytes> {
+        self.state.last_key(from, to)
+    }
+
     /// An unmetered run reads the whole range: which blocks are read from the disk is part of its schedule.
     fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
         if meter::is_on() {
