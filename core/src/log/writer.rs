@@ -246,7 +246,7 @@ impl LogWriter {
     }
 
     /// Stops writing to a segment. It is deleted, with all older ones, once the log is purged up to the returned index;
-    /// `None` if they have no entries.
+    /// `None` if they have no entries. Call it again after a truncation, which can lower that index.
     pub fn abandon(&mut self, segment: u64) -> Option<u64> {
         // Truncated entries are never purged, and would keep their segment until others have taken their indexes.
         let last = self.base.last.map(|id| id.index);

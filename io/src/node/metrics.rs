@@ -57,6 +57,11 @@ pub struct Metrics {
     pub corrupt_values: u64,
     /// Corrupt values for which a good copy was found.
     pub values_repaired: u64,
+    /// Whether the store awaits a defragmentation, which writes those copies to the disk, and replaces an index with a
+    /// bad block.
+    pub is_repair_pending: bool,
+    /// Whether a defragmentation is in progress.
+    pub is_defragmenting: bool,
     /// Whether the log has a corrupt segment, with which the node could not start again. The node discards it once its
     /// entries are committed.
     pub is_log_corrupt: bool,
@@ -132,6 +137,8 @@ impl<P: Platform> Node<P> {
             snapshots_installed: store.metrics().installs.load(Relaxed),
             corrupt_values: store.corrupt_values().count() as u64,
             values_repaired: store.corrupt_values().repaired(),
+            is_repair_pending: store.awaits_repair(),
+            is_defragmenting: store.is_rewriting(),
             is_log_corrupt: log.is_corrupt(),
             log_repairs: log.repairs(),
             scrub: self.inner.scrubber.progress(),

@@ -194,7 +194,7 @@ impl NodeInner {
         let blocks_apply = awaited.is_some_and(|(_, waited)| waited >= REBUILD_AFTER);
         let has_snapshot =
             |failure: &NoCopy| *failure == NoCopy::OlderVersion || is_missing_from(failure, own_index + 1);
-        let has_whole_log = self.ctx.consensus.progress().purged().is_none();
+        let has_whole_log = self.ctx.consensus.progress().purged().is_none() && !self.ctx.log.is_corrupt();
         if (blocks_apply && failures.iter().any(has_snapshot))
             || (is_lost && has_whole_log && (is_in_use || blocks_apply))
         {

@@ -187,6 +187,11 @@ impl IndexView {
         self.files().map(|used| used.file.patches.bytes()).sum()
     }
 
+    /// Whether the files have corruption that only a rewrite can remove.
+    pub(crate) fn awaits_repair(&self) -> bool {
+        self.file.backing.blocks.is_suspect() || self.files().any(|used| !used.file.patches.is_empty())
+    }
+
     pub(super) fn refers_to(&self, file: FileId) -> bool {
         self.summary.as_ref().is_some_and(|summary| summary.files.contains_key(&file))
     }

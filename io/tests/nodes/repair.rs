@@ -1,5 +1,6 @@
 //! Nodes on real disks whose values are corrupted. They keep running, and repair them from their peers.
 
+use std::ops::Bound::{Included, Unbounded};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use crate::common::{TestNode, addrs, config, run, snapshot_and_purge, until, wit
 use crate::rebuild::corrupt_store;
 
 /// A command is an operation and a key, of one byte each: `P`ut the rest, `G`et, `D`elete, or `M`ove to the key `m`.
+/// `L` responds with the last key up to that one.
 struct Values;
 
 impl StateMachine for Values {
@@ -21,6 +23,7 @@ impl StateMachine for Values {
         match command[0] {
             b'P' => state.put(key, command.slice(2..)),
             b'G' => return state.get(&key).unwrap_or_default(),
+            b'L' => return state.last_key(Unbounded, Included(&key)).unwrap_or_default(),
             b'M' => {
                 let value = state.get_value(&key).unwrap_or_default();
                 state.put_value("m".into(), value.prefixed(b"moved:"));
@@ -199,6 +202,7 @@ fn a_lost_value_fails_only_its_readers_until_it_is_deleted() {
         node.defragment().await.unwrap();
         assert!(read(node, b'a').await.unwrap() == Some(value(b'a')));
         assert!(node.unrepaired_values()[0].is_lost && node.health().ready.is_ok());
+        assert_eq!(cluster.write(0, b"Lb").await, "b");
         cluster.write(0, b"Db").await;
         assert!(backup_ends().await);
         until("the file is gone", async || is_intact(&cluster.node_dir(0))).await;
@@ -237,9 +241,11 @@ fn the_scrubber_repairs_what_no_request_reads() {
         cluster.corrupt(0, b'a');
         cluster.corrupt(0, b'c');
         scrub(node).await;
-        until("the copies are on disk", async || is_intact(&cluster.node_dir(0))).await;
+        let is_pending = |metrics: quorate::Metrics| metrics.corrupt_values > 0 || metrics.is_repair_pending;
+        until("the copies are on disk", async || !is_pending(node.metrics())).await;
+        assert!(is_intact(&cluster.node_dir(0)));
         let metrics = node.metrics();
-        assert_eq!((metrics.scrub.passes, metrics.values_repaired, metrics.corrupt_values), (2, 2, 0));
+        assert_eq!((metrics.scrub.passes, metrics.values_repaired), (2, 2));
         cluster.stop().await;
     });
 }

@@ -118,8 +118,7 @@ fn read_entries(disk: &DynDisk, dir: &Path, uncached: &[UncachedEntry]) -> io::R
         };
         let file = file.map_err(|e| {
             // Running out of file descriptors is not a failure of the log.
-            let is_busy = [Some(EMFILE), Some(ENFILE)].contains(&e.raw_os_error());
-            let kind = if is_busy { io::ErrorKind::ResourceBusy } else { e.kind() };
+            let kind = if lacks_descriptors(&e) { io::ErrorKind::ResourceBusy } else { e.kind() };
             io::Error::new(kind, format!("{}: {e}", segment_name(segment)))
         })?;
         for (id, location, _) in group {
@@ -127,6 +126,10 @@ fn read_entries(disk: &DynDisk, dir: &Path, uncached: &[UncachedEntry]) -> io::R
         }
     }
     Ok(entries)
+}
+
+pub(super) fn lacks_descriptors(error: &io::Error) -> bool {
+    [Some(EMFILE), Some(ENFILE)].contains(&error.raw_os_error())
 }
 
 fn read_entry(file: &impl File, id: LogId, location: RecordLocation) -> io::Result<raft::Entry> {

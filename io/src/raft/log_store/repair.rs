@@ -3,6 +3,7 @@
 //! A purge never passes the store's durable state, so no entry is lost, and no peer is needed. Until then the log stays
 //! corrupt: a start fails, and so does a read of a corrupt entry.
 
+use futures_channel::oneshot;
 use quorate_core::log::writer::LogExtent;
 use quorate_core::log::{LogCorruption, LogWriter};
 use quorate_core::probe;
@@ -13,11 +14,18 @@ pub(super) struct LogRepair {
     /// `None` in memory mode.
     pub(super) extent: Option<LogExtent>,
     /// A finding that the worker has not taken yet.
-    pub(super) reported: Option<LogCorruption>,
+    pub(super) reported: Option<CorruptionReport>,
     /// The newest corrupt segment, until it is deleted.
     pub(super) pending: Option<CorruptSegment>,
     /// How many repairs have completed.
     pub(super) repaired: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct CorruptionReport {
+    pub(super) found: LogCorruption,
+    /// Its drop tells the scrubber that the worker has taken the report.
+    pub(super) _taken: oneshot::Sender<()>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -28,17 +36,18 @@ pub(super) struct CorruptSegment {
 }
 
 impl LogRepair {
-    /// Lets the writer abandon the reported segment. Call it between two flushes.
-    pub(super) fn begin(&mut self, writer: &mut LogWriter) {
-        let Some(found) = self.reported.take() else { return };
+    /// Takes the scrubber's report, and lets the writer abandon the corrupt segment. Call it between two flushes.
+    pub(super) fn advance(&mut self, writer: &mut LogWriter) {
         // The scrubber may have read a segment that was deleted or recycled meanwhile.
-        if found.segment < writer.extent().first_segment {
-            return;
+        let is_needed = |report: &CorruptionReport| report.found.segment >= writer.extent().first_segment;
+        let mut number = self.pending.map(|pending| pending.number);
+        if let Some(CorruptionReport { found, .. }) = self.reported.take().filter(is_needed) {
+            probe!("scrubber: a corrupt segment of the log is abandoned");
+            tracing::warn!(cause = %found, "the log is corrupt: keep this node running until it discards the segment");
+            number = number.max(Some(found.segment));
         }
-        probe!("scrubber: a corrupt segment of the log is abandoned");
-        tracing::warn!(cause = %found, "the log is corrupt: keep this node running until it has discarded the segment");
-        let number = self.pending.map_or(found.segment, |pending| pending.number.max(found.segment));
-        self.pending = Some(CorruptSegment { number, purge_up_to: writer.abandon(number) });
+        // Each time, because a truncation lowers the purge that is needed.
+        self.pending = number.map(|number| CorruptSegment { number, purge_up_to: writer.abandon(number) });
     }
 
     /// Records the extent after a successful flush.

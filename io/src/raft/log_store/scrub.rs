@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 
+use futures_channel::oneshot;
 use quorate_core::disk::{Disk, File, OpenMode};
 use quorate_core::log::LogCorruption;
 use quorate_core::log::format::segment_name;
@@ -11,6 +12,8 @@ use quorate_core::log::recovery::CorruptionKind;
 use quorate_core::log::scrub::{LogScrub, ScrubRead};
 
 use super::LogStore;
+use super::reader::lacks_descriptors;
+use super::repair::CorruptionReport;
 use crate::disk::reread::read_checked;
 use crate::platform::DynDisk;
 use crate::sync::lock;
@@ -25,7 +28,7 @@ impl LogStore {
     /// Verifies the next part, and returns its size. `None` at the end of the log, or after a finding.
     ///
     /// # Errors
-    /// A segment cannot be opened, or the log is closed. That says nothing about its content.
+    /// The process has too many open files, or the log is closed.
     pub(crate) async fn scrub_step(&self, scrub: &mut LogScrub) -> io::Result<Option<u64>> {
         let read = scrub.next_read(SCRUB.step_bytes.get());
         let Some((read, (jobs, dir))) = read.zip(self.shared.on_disk.clone()) else { return Ok(None) };
@@ -36,8 +39,11 @@ impl LogStore {
                 Ok(Some(read.len))
             }
             Err(found) => {
-                lock(&self.shared.state).repair.reported = Some(found);
+                let (sender, taken) = oneshot::channel();
+                lock(&self.shared.state).repair.reported = Some(CorruptionReport { found, _taken: sender });
                 self.shared.wake();
+                // The pass must not end before its finding is visible.
+                let _ = taken.await;
                 Ok(None)
             }
         }
@@ -66,10 +72,9 @@ impl LogStore {
 fn verify(disk: &DynDisk, dir: &Path, scrub: LogScrub, read: ScrubRead) -> io::Result<Result<LogScrub, LogCorruption>> {
     let ScrubRead { segment, offset, len } = read;
     let file = match disk.open(&dir.join(segment_name(segment)), OpenMode::Read) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Ok(Err(LogCorruption { segment, offset, kind: CorruptionKind::MissingSegment }));
-        }
-        opened => opened?,
+        Ok(file) => file,
+        Err(error) if lacks_descriptors(&error) => return Err(error),
+        Err(_) => return Ok(Err(LogCorruption { segment, offset, kind: CorruptionKind::MissingSegment })),
     };
     let mut bytes = vec![0; len as usize];
     file.drop_cached(offset, len);

@@ -216,14 +216,10 @@ impl SegmentFiles {
             WriteStep::Trim { .. } if self.recycles && !self.reserve.is_full() => Ok(()),
             // Not through `file`, which would change the current segment.
             WriteStep::Trim { segment, len } => {
-                let file = self.disk.open(&self.path(*segment), OpenMode::Existing)?;
-                self.reserve.spend(|| file.set_len(*len))
+                let file = self.disk.open(&self.path(*segment), OpenMode::Existing);
+                unless_missing(file.and_then(|file| self.reserve.spend(|| file.set_len(*len))))
             }
-            WriteStep::Delete { segment } => match self.discard(*segment) {
-                // The scrubber abandons a segment that has disappeared.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-                result => result,
-            },
+            WriteStep::Delete { segment } => unless_missing(self.discard(*segment)),
         }
     }
 
@@ -237,6 +233,11 @@ impl SegmentFiles {
         self.retiring.insert(segment);
         Ok(())
     }
+}
+
+/// The repair of a segment that has disappeared closes and deletes it like any other.
+fn unless_missing(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 fn with_path(path: &Path, e: &io::Error) -> io::Error {
@@ -360,7 +361,7 @@ impl LogWorker {
         }
         let mut state = lock(&shared.state);
         state.assert_invariants();
-        state.repair.begin(&mut self.writer);
+        state.repair.advance(&mut self.writer);
         let inbox = std::mem::take(&mut state.inbox);
         let seal = std::mem::take(&mut state.seal);
         let probe = std::mem::take(&mut state.probe);

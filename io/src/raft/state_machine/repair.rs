@@ -38,6 +38,15 @@ impl StateMachineStore {
         lock(&self.inner.layers).durable().1.index().map_or(0, |index| index.patch_bytes())
     }
 
+    /// Whether the files have corruption that only a rewrite can remove.
+    pub(crate) fn awaits_repair(&self) -> bool {
+        lock(&self.inner.layers).durable().1.index().is_some_and(|index| index.awaits_repair())
+    }
+
+    pub(crate) fn is_rewriting(&self) -> bool {
+        self.inner.is_rewriting.load(Ordering::Relaxed)
+    }
+
     /// Verifies a group of the index's blocks between two commits. Returns its size and how long that took; `None`
     /// after the last group.
     pub(crate) async fn scrub_index(&self, group: u64) -> Result<Option<(u64, Duration)>> {

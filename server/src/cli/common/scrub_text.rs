@@ -24,6 +24,7 @@ pub(crate) fn findings(scrub: &ScrubStatus) -> String {
         (scrub.log_repairs, "WAL segment", "repaired"),
     ];
     let found = counts.into_iter().filter(|(count, ..)| *count > 0);
-    let found: Vec<_> = found.map(|(count, thing, state)| format!("{} {state}", pluralize(count, thing))).collect();
+    let mut found: Vec<_> = found.map(|(count, thing, state)| format!("{} {state}", pluralize(count, thing))).collect();
+    found.extend(scrub.repair_pending.then(|| "a repair awaits a defragmentation".to_owned()));
     if found.is_empty() { "no corruption".to_owned() } else { found.join(", ") }
 }

@@ -89,7 +89,8 @@ async fn wait_for_passes(cluster: &mut ClusterClient, started: &[String]) -> Cmd
         let awaited = || members.iter().filter(|member| !member.in_memory && started.contains(&member.name));
         let scrubs = || awaited().filter_map(|member| member.scrub);
         let repaired: u64 = scrubs().map(|scrub| scrub.values_repaired).sum();
-        if scrubs().any(|scrub| scrub.requested) || repaired != repaired_before {
+        let is_active = |scrub: ScrubStatus| scrub.requested || (scrub.repair_pending && scrub.defragmenting);
+        if scrubs().any(is_active) || repaired != repaired_before {
             active_at = Instant::now();
         }
         repaired_before = repaired;
@@ -104,7 +105,7 @@ async fn wait_for_passes(cluster: &mut ClusterClient, started: &[String]) -> Cmd
 }
 
 fn is_corrupt(scrub: &ScrubStatus) -> bool {
-    scrub.corrupt_values > 0 || scrub.log_corrupt
+    scrub.corrupt_values > 0 || scrub.repair_pending || scrub.log_corrupt
 }
 
 fn names(members: &[MemberHealth], is_wanted: impl Fn(&MemberHealth) -> bool) -> String {
@@ -122,7 +123,7 @@ fn render(members: &[MemberHealth], format: OutputFormat) -> String {
     }
     let line = |MemberHealth { name, scrub, .. }: &MemberHealth| {
         let counts = scrub.map(|it| {
-            let unrepaired = it.corrupt_values + u64::from(it.log_corrupt);
+            let unrepaired = it.corrupt_values + u64::from(it.repair_pending) + u64::from(it.log_corrupt);
             format!("{}\t{}\t{unrepaired}", it.passes, it.values_repaired + it.log_repairs)
         });
         let raw = format!("{name}\t{}", counts.as_deref().unwrap_or("-\t-\t-"));

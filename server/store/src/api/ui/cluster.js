@@ -116,8 +116,8 @@ function scrubPass({ pass_bytes, total_bytes, periodic }) {
   return [`${bytes(pass_bytes)} of ${bytes(total_bytes)}`, gauge(pass_bytes, total_bytes, 'Verified')];
 }
 
-function corruption({ corrupt_values, log_corrupt }) {
-  if (!corrupt_values && !log_corrupt) return 'nothing';
+function corruption({ corrupt_values, log_corrupt, repair_pending }) {
+  if (!corrupt_values && !log_corrupt) return repair_pending ? 'awaits a defragmentation' : 'nothing';
   return [corrupt_values > 0 && [badge('bad', plural(corrupt_values, 'value')), ' '], log_corrupt && badge('bad', 'a WAL segment')];
 }
 

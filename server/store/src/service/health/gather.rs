@@ -211,6 +211,8 @@ fn scrub_status(metrics: &Metrics) -> Option<ScrubStatus> {
         last_pass_age_seconds: scrub.last_pass_age.map(|age| age.as_secs()),
         values_repaired: metrics.values_repaired,
         corrupt_values: metrics.corrupt_values,
+        repair_pending: metrics.is_repair_pending,
+        defragmenting: metrics.is_defragmenting,
         log_repairs: metrics.log_repairs,
         log_corrupt: metrics.is_log_corrupt,
     })

@@ -124,6 +124,9 @@ pub struct ScrubStatus {
     pub values_repaired: u64,
     /// Those without a good copy so far.
     pub corrupt_values: u64,
+    /// Whether the store's files have corruption that a defragmentation has yet to remove.
+    pub repair_pending: bool,
+    pub defragmenting: bool,
     pub log_repairs: u64,
     pub log_corrupt: bool,
 }

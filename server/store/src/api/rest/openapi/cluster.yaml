@@ -505,7 +505,7 @@ components:
       type: object
       description: What the scrubber has verified, and the corruption that the member has met, since it started.
       required: [periodic, requested, pass_bytes, total_bytes, passes, last_pass_age_seconds, values_repaired,
-        corrupt_values, log_repairs, log_corrupt]
+        corrupt_values, repair_pending, defragmenting, log_repairs, log_corrupt]
       properties:
         periodic: {type: boolean, description: Passes also begin without a request.}
         requested: {type: boolean, description: A requested pass has yet to end.}
@@ -515,6 +515,8 @@ components:
         last_pass_age_seconds: {type: [integer, "null"], format: int64}
         values_repaired: {$ref: "common.yaml#/components/schemas/Count"}
         corrupt_values: {$ref: "common.yaml#/components/schemas/Count", description: Those without a good copy so far.}
+        repair_pending: {type: boolean, description: A defragmentation has yet to remove corruption from the store.}
+        defragmenting: {type: boolean, description: A defragmentation is in progress.}
         log_repairs: {$ref: "common.yaml#/components/schemas/Count"}
         log_corrupt: {type: boolean, description: A corrupt WAL segment has yet to be discarded.}
     ScrubStarted:
