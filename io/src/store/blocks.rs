@@ -284,6 +284,10 @@ impl BlockFile {
         self.is_suspect.load(Ordering::Relaxed)
     }
 
+    pub(super) fn set_suspect(&self) {
+        self.is_suspect.store(true, Ordering::Relaxed);
+    }
+
     /// Compares a group's blocks and checksums on the disk with the checksums in memory. Returns the bytes that it has
     /// read; `None` after the last group. No write may be in progress.
     pub(super) fn scrub(&self, group: u64) -> Option<u64> {

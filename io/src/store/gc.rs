@@ -32,7 +32,7 @@ fn is_short(used: &UsedFile, thresholds: &Thresholds) -> bool {
 }
 
 fn is_victim(used: &UsedFile, thresholds: &Thresholds, mode: GcMode) -> bool {
-    if !used.file.patches.is_empty() {
+    if used.file.patches.await_rewrite() {
         return true;
     }
     if mode == GcMode::Economical && used.file.patches.has_outlived_rewrite() {
@@ -96,7 +96,7 @@ impl GcPlan {
         let is_complete = victims.len() == selected;
         let gains = victims.iter().any(|used| {
             let frees_space = !is_short(used, thresholds) && !used.file.patches.has_outlived_rewrite();
-            frees_space || !used.file.patches.is_empty()
+            frees_space || used.file.patches.await_rewrite()
         });
         let victims = victims.into_iter().map(|used| (used.file.id(), used.file.patches.added())).collect();
         (is_complete || gains).then_some(Self { mode, victims, is_complete, budget_bytes })

@@ -189,7 +189,7 @@ impl IndexView {
 
     /// Whether the files have corruption that only a rewrite can remove.
     pub(crate) fn awaits_repair(&self) -> bool {
-        self.file.backing.blocks.is_suspect() || self.files().any(|used| !used.file.patches.is_empty())
+        self.file.backing.blocks.is_suspect() || self.files().any(|used| used.file.patches.await_rewrite())
     }
 
     pub(super) fn refers_to(&self, file: FileId) -> bool {

@@ -21,6 +21,7 @@ struct PatchState {
     added: u64,
     /// See [`Patches::has_outlived_rewrite`].
     has_outlived_rewrite: bool,
+    is_unlinked: bool,
 }
 
 #[derive(Debug)]
@@ -42,8 +43,15 @@ impl Patches {
         state.added += 1;
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        lock(&self.0).by_offset.is_empty()
+    /// Records that the file has lost its name, so that only its open handle has its data.
+    pub(super) fn set_unlinked(&self) {
+        lock(&self.0).is_unlinked = true;
+    }
+
+    /// Whether a restart would lose data of the file that this process has.
+    pub(super) fn await_rewrite(&self) -> bool {
+        let state = lock(&self.0);
+        state.is_unlinked || !state.by_offset.is_empty()
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -65,5 +73,6 @@ impl Patches {
         let mut state = lock(&self.0);
         state.by_offset.retain(|_, patch| patch.serial >= added);
         state.has_outlived_rewrite = true;
+        state.is_unlinked = false;
     }
 }

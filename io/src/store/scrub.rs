@@ -6,9 +6,12 @@ use bytes::Bytes;
 use quorate_core::store_file::BLOCK_BYTES;
 
 use super::Result;
+use super::directory::{StoreDirectory, store_name};
+use super::index::IndexView;
 use super::layer::ROW_BYTES;
 use super::tail_origin::TailOrigin;
 use super::view::StoreView;
+use crate::platform::DynDisk;
 use crate::tuning::storage::SCRUB;
 
 /// The result of one step over the values.
@@ -19,6 +22,36 @@ pub(crate) struct ScrubbedValues {
     pub(crate) bytes: u64,
     /// What the step has cost the disk, which reads whole blocks, and the CPU.
     pub(crate) cost_bytes: u64,
+}
+
+impl IndexView {
+    /// Schedules a rewrite if a file of this commit has disappeared, or `CURRENT` does not name it. Open handles hide
+    /// that until the next start, and they still have the data.
+    pub(super) fn scrub_directory(&self, disk: &DynDisk, store_dir: &StoreDirectory) -> Result<()> {
+        let names = store_dir.list(disk)?;
+        let is_missing = |name: &String| {
+            let is_missing = names.binary_search(name).is_err();
+            if is_missing {
+                tracing::warn!(file = name, "a file of the store was deleted: keep this node running to restore it");
+            }
+            is_missing
+        };
+        for used in self.files().filter(|used| is_missing(&used.file.id().name())) {
+            used.file.patches.set_unlinked();
+        }
+        let current = match store_dir.read_current(disk, &names) {
+            Err(error) if error.is_bad_data() => None,
+            current => current?,
+        };
+        let is_current = current == Some(self.generation());
+        if !is_current {
+            tracing::warn!("the store's file CURRENT is missing or corrupt: keep this node running to restore it");
+        }
+        if is_missing(&store_name(self.generation())) || !is_current {
+            self.file.backing.blocks.set_suspect();
+        }
+        Ok(())
+    }
 }
 
 impl StoreView {

@@ -459,8 +459,13 @@ impl StoreWriter {
         }
     }
 
-    /// See [`BlockFile::scrub`](super::blocks::BlockFile::scrub).
-    pub(crate) fn scrub_index(&self, group: u64) -> Option<u64> {
+    /// See [`BlockFile::scrub`](super::blocks::BlockFile::scrub). The first group includes the directory.
+    pub(crate) fn scrub_index(&self, disk: &DynDisk, group: u64) -> Option<u64> {
+        if group == 0
+            && let Err(error) = self.newest.scrub_directory(disk, &self.store_dir)
+        {
+            tracing::warn!(cause = %error.cause(), "the scrubber cannot read the store's directory");
+        }
         self.newest.file.backing.blocks.scrub(group)
     }
 

@@ -251,6 +251,31 @@ fn the_scrubber_repairs_what_no_request_reads() {
 }
 
 #[test]
+fn the_scrubber_restores_deleted_files_of_a_single_node() {
+    run(async {
+        let mut cluster = Cluster::start(1).await;
+        let node = &cluster.nodes[0];
+        for prefix in ["values-", "store-", "CURRENT", "log-"] {
+            let dirs = [cluster.node_dir(0), cluster.node_dir(0).join("store")];
+            let files = dirs.iter().flat_map(|dir| std::fs::read_dir(dir).unwrap().map(Result::unwrap));
+            for file in files.filter(|file| file.file_name().to_str().unwrap().starts_with(prefix)) {
+                if file.path().extension().is_none_or(|end| end != "spare") {
+                    // An obsolete file may have been removed meanwhile.
+                    drop(std::fs::remove_file(file.path()));
+                }
+            }
+            scrub(node).await;
+            let is_pending = |metrics: quorate::Metrics| metrics.is_repair_pending || metrics.is_log_corrupt;
+            until("the files are restored", async || !is_pending(node.metrics())).await;
+        }
+        cluster.stop().await;
+        cluster.nodes.push(cluster.start_node(0).await);
+        assert!(cluster.write(0, b"Gc").await == value(b'c'));
+        cluster.stop().await;
+    });
+}
+
+#[test]
 fn the_scrubber_repairs_the_log_of_every_node_before_a_restart_needs_it() {
     run(async {
         let mut cluster = Cluster::start(3).await;

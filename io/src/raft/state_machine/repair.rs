@@ -52,9 +52,9 @@ impl StateMachineStore {
     pub(crate) async fn scrub_index(&self, group: u64) -> Result<Option<(u64, Duration)>> {
         let Some(disk) = &self.inner.disk else { return Ok(None) };
         self.check()?;
-        let step = move |writer: &mut StoreWriter, _: &_| {
+        let step = move |writer: &mut StoreWriter, disk: &_| {
             let started = Moment::now();
-            Ok(writer.scrub_index(group).map(|bytes| (bytes, started.elapsed())))
+            Ok(writer.scrub_index(disk, group).map(|bytes| (bytes, started.elapsed())))
         };
         disk.write(Priority::Low, step).await
     }
