@@ -358,7 +358,8 @@ pub enum BootstrapError {
     #[error(
         "peer {peer:?} already belongs to cluster {cluster}, which does not admit this node. The data directory \
          of this node is empty, and it does not bootstrap a second cluster. If it lost its disk, remove the member \
-         that has its name from the cluster, and start it again"
+         that has its name from the cluster, and start it again. To replace that member by itself, it needs \
+         the member's address and the cluster's initial token"
     )]
     AlreadyBootstrapped {
         /// The name of the peer.

@@ -31,7 +31,7 @@ use crate::tuning::storage::REPAIR;
 
 /// The backoff after a failed attempt. It doubles with each, because a peer may scan its index for the value.
 const RETRY_MIN: Duration = Duration::from_millis(250);
-const RETRY_MAX: Duration = Duration::from_secs(60);
+const RETRY_MAX: Duration = Duration::from_secs(10);
 /// The longest backoff while reads keep failing on the value.
 const RETRY_IN_DEMAND: Duration = Duration::from_secs(1);
 

@@ -91,6 +91,8 @@ fn status_names_a_value_whose_good_copies_are_unreachable() {
     assert_eq!(send(&cluster.nodes[0], "GET", "/kv/a").status, 200);
     let health = send(&cluster.nodes[1], "GET", "/cluster/health").text().to_string();
     assert!(health.contains(r#"key \"b\""#) && health.contains("may have a good copy does not respond"), "{health}");
+    let (code, _, stderr) = run_cli(&cluster.nodes[0], &format!("backup {}/b", cluster.directory().path().display()));
+    assert!(code == 1 && stderr.contains(r#"key "b" at revision "#), "{stderr}");
     cluster.start(2);
     eventually("the copy arrives", DEADLINE, || {
         let response = send(&cluster.nodes[0], "GET", "/kv/b");

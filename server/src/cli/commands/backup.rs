@@ -2,12 +2,13 @@
 
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use quorate::{RestoreError, exit_code};
 use quorate_core::snapshot::{BackupVerifier, SnapshotError};
 use quorate_kv::etcd::SnapshotHash;
+use quorate_store::inside::responses::ClusterHealth;
 use quorate_store::inside::util::address::Address;
 use quorate_store::inside::util::units;
 use serde_json::json;
@@ -123,6 +124,7 @@ impl BackupSource {
         };
         let mut count = BackupKeyCounter::default();
         let len = AtomicU64::new(0);
+        let has_begun = AtomicBool::new(false);
         let mut hash = (self.format == BackupFormat::Etcd).then(SnapshotHash::default);
         let target = match (self.stale, self.format) {
             (false, BackupFormat::Quorate) => "/cluster/snapshot",
@@ -133,6 +135,7 @@ impl BackupSource {
         let receive = async {
             let request = RestRequest::get(target).streamed();
             let mut response = client::send(api, &request, SNAPSHOT_TIMEOUT).await.map_err(request_failed)?;
+            has_begun.store(true, Relaxed);
             while let Some(chunk) = response.next_chunk(client::TIMEOUT).await.map_err(request_failed)? {
                 len.fetch_add(chunk.len() as u64, Relaxed);
                 match &mut hash {
@@ -147,7 +150,11 @@ impl BackupSource {
             0 => format!("waiting for {api} to begin the backup"),
             bytes => format!("received {} from {api}", units::bytes(bytes)),
         };
-        ProgressLine::during(receive, line).await?;
+        if let Err(failure) = ProgressLine::during(receive, line).await {
+            let is_cut_short = matches!(failure.error, BackupError::NoAnswer(_)) && has_begun.load(Relaxed);
+            let cause = if is_cut_short { corruption_at(api).await } else { None };
+            return Err(cause.map_or(failure, |cause| BackupError::Refused(cause).into()));
+        }
         let is_etcd = hash.is_some();
         let contents = match hash.map(|hash| hash.finish()) {
             None => count.verifier.finish().map(|_| count.describe()).map_err(incomplete)?,
@@ -175,6 +182,16 @@ pub(super) fn stdout_text(report: &Report, format: OutputFormat, file: &Path) ->
     }
     eprint_line(&report.render(format));
     String::new()
+}
+
+/// The node's finding about a value that it cannot repair. A response that has begun cannot report that error itself.
+async fn corruption_at(api: &Endpoint) -> Option<String> {
+    let response = client::send(api, &RestRequest::get("/cluster/health"), client::TIMEOUT).await.ok()?;
+    let health: ClusterHealth = serde_json::from_slice(&response.body).ok()?;
+    let start = format!("At {}, ", health.node);
+    let finding =
+        health.findings.iter().find(|it| it.reason.starts_with(&start) && it.reason.contains(" is corrupt"))?;
+    Some(format!("{api} did not complete the backup. {} {}", finding.reason, finding.next_step))
 }
 
 fn rejection(response: &RestResponse) -> WithExitCode<BackupError> {

@@ -11,7 +11,7 @@ use crate::platform::{SimRuntime, global_now};
 use crate::property::REPAIRS_ITSELF;
 
 /// Enough for a pass, a repair's longest backoff and a rewrite.
-const REPAIRS_WITHIN_NS: u64 = 120_000_000_000;
+const REPAIRS_WITHIN_NS: u64 = 60_000_000_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl SimCluster {

@@ -65,7 +65,10 @@ impl Scrub {
             |member: &MemberHealth| !missing.contains(&member.name) && member.scrub.is_some_and(has_ended);
         let incomplete = names(&members, |member| !member.in_memory && !is_complete(member));
         if !incomplete.is_empty() {
-            bail!(code::UNAVAILABLE, "no complete pass on {incomplete}; see `quorate status`, and try again");
+            bail!(
+                code::UNAVAILABLE,
+                "no complete pass on {incomplete}; see `quorate status`. A node that has stopped logs why"
+            );
         }
         Ok(())
     }
@@ -98,7 +101,11 @@ async fn wait_for_passes(cluster: &mut ClusterClient, started: &[String]) -> Cmd
         if is_done || active_at.elapsed() >= PATIENCE {
             return Ok(members);
         }
-        let line = |member: &MemberHealth| Some(format!("{}: {}", member.name, scrub_text::pass(&member.scrub?)));
+        let line = |member: &MemberHealth| {
+            let scrub = member.scrub?;
+            let text = if scrub.requested { scrub_text::pass(&scrub) } else { scrub_text::findings(&scrub) };
+            Some(format!("{}: {text}", member.name))
+        };
         progress.show(|| awaited().filter_map(line).collect::<Vec<_>>().join("; "));
         tokio::time::sleep(POLL_INTERVAL).await;
     }

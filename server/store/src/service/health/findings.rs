@@ -225,8 +225,7 @@ fn corruption(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFindin
         values => format!(" It has {values} such values."),
     };
     let (state, step) = if corruption.is_lost {
-        let step = "Overwrite the key or use `quorate repair`: see \"A value is lost\" in the manual, and check with \
-                    `quorate status`.";
+        let step = "Overwrite the key, or use `quorate repair DIR FILE`: see \"A value is lost\" in the manual.";
         ("no member has a good copy", step)
     } else {
         ("a member that may have a good copy does not respond", "Start all members, and check with `quorate status`.")

@@ -68,8 +68,8 @@ pub(super) fn if_lost(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
 
 /// Whether a rolling restart keeps the cluster available.
 pub(super) fn upgrade(facts: &ClusterFacts) -> Safety {
-    let unhealthy: Vec<_> =
-        facts.members.iter().filter(|member| !member.is_healthy() || member.has_corrupt_log()).collect();
+    let is_corrupt = |member: &MemberFacts| member.has_corrupt_log() || member.corruption.is_some();
+    let unhealthy: Vec<_> = facts.members.iter().filter(|member| !member.is_healthy() || is_corrupt(member)).collect();
     let needed = facts.voters(|member| !if_stopped(facts, member).safe);
     let needed_names = names(&needed);
     let older = facts.outdated();
