@@ -14,7 +14,7 @@ use prost::Message as _;
 use quorate_core::{StateMut, StateRef};
 
 use self::records::{Bounds, Records};
-pub(crate) use self::records::{ROWS, bounds};
+pub(crate) use self::records::{ROWS, bounds, newest_time};
 use crate::api::TxnResponse;
 use crate::tuning::APPLY;
 use crate::{KvError, KvOutcome, KvResponse, Malformed};

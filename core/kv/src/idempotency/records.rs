@@ -10,6 +10,7 @@
 //!
 //! Only idempotent writes evict records, so other writes and an idle cluster pay nothing for them.
 
+use std::ops::Bound::{Excluded, Included};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
@@ -71,6 +72,16 @@ pub(super) fn read_record(state: &(impl StateRef + ?Sized), key: &[u8]) -> Optio
     let len = usize::try_from(bytes.try_get_u32_le().ok()?).ok().filter(|len| *len <= bytes.len())?;
     let fingerprint = bytes.split_to(len);
     Some(IdempotencyRecord { number, time, fingerprint, cached: CachedResponse::decode(bytes).ok()? })
+}
+
+/// The cluster time of the newest record; zero if there is none.
+pub(crate) fn newest_time(state: &dyn StateRef) -> Duration {
+    let mut time_ns = 0;
+    state.range_back(Included(&[ORDER]), Excluded(&[ORDER + 1]), &mut |_, entry| {
+        time_ns = entry.clone().try_get_u64_le().unwrap_or(0);
+        false
+    });
+    Duration::from_nanos(time_ns)
 }
 
 /// The totals of all records.

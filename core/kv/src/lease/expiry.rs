@@ -14,7 +14,7 @@ use crate::tuning::APPLY;
 use crate::{KvError, KvResult, V4_WORK_BUDGET};
 
 /// The row with the last processed deadline, in ns.
-const LAST_DEADLINE: &[u8] = b"mlooked";
+pub(crate) const LAST_DEADLINE: &[u8] = b"mlooked";
 /// The row with a lower bound of all deadlines, in ns. A state keeps deleted rows for a while, so a scan for the first
 /// deadline would pass over those of all revoked leases.
 pub(crate) const NEXT: &[u8] = b"mnext";

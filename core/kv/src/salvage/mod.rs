@@ -40,7 +40,7 @@ pub struct GivenUp {
     pub losses: Vec<Loss>,
     /// The last revision that the state has reached, or, if that is lost, the last one in any row.
     pub revision: u64,
-    /// The last renewal of a lease: the cluster time is at least that.
+    /// The last renewal of a lease, or the last idempotent write: the cluster time is at least that.
     pub time_min: Duration,
     /// The counter of the store without a history.
     counter: RevisionCounter,
@@ -74,7 +74,8 @@ pub fn give_up(state: &mut dyn StateMut, gaps: &[RowRange], lacks_writes: bool) 
     if gaps.has_lost(state, AUTH_STATUS) {
         fail_closed(state, &gaps);
     }
-    let time_min = restore_deadlines(state);
+    // An idempotency record from the future would stop the eviction of all later ones.
+    let time_min = restore_deadlines(state).max(idempotency::newest_time(state));
     GivenUp { losses, revision: last_revision, time_min, counter, has_idempotency_records }
 }
 
@@ -136,6 +137,8 @@ fn fail_closed(state: &mut dyn StateMut, gaps: &Gaps) {
 
 /// Gives every lease the row that makes it expire. Returns the time of the last renewal.
 fn restore_deadlines(state: &mut dyn StateMut) -> Duration {
+    // If the cluster time is lost, new deadlines lie before this row's, where no scan would find them.
+    state.delete(expiry::LAST_DEADLINE);
     let mut renewed = Duration::ZERO;
     for id in lease::leases(state) {
         let Some((lease, deadline)) = lease::read(state, id) else { continue };

@@ -8,7 +8,7 @@ use quorate_core::{Context, LogId, StateMachine, Work};
 
 use super::*;
 use crate::api::{Compare, DeleteRangeRequest, Operand, PutRequest, Request, RequestOp, TxnRequest};
-use crate::{Kv, KvCommand, Settings, attached, revision, stored, usage};
+use crate::{IdempotentCommand, Kv, KvCommand, Settings, attached, revision, stored, usage};
 
 type Map = BTreeMap<Bytes, Bytes>;
 
@@ -78,6 +78,29 @@ fn any_lost_range_of_rows_leaves_a_consistent_store() {
         Kv.on_deadline(&context().at(Duration::from_secs(10)), &mut state);
         assert!(!state.keys().any(|row| [ATTACHED, lease::LEASE].contains(&row[0])), "{gap:?}: a lease stays");
     }
+}
+
+#[test]
+fn a_new_lease_expires_even_if_the_cluster_time_is_lost() {
+    let mut state = store();
+    Kv.on_deadline(&context().at(Duration::from_secs(1_000)), &mut state);
+    assert!(lease::leases(&state).is_empty());
+    let (mut state, _) = salvage(state, &[]);
+    disable_auth(&mut state);
+    Kv.apply(&context(), &KvCommand::LeaseGrant { id: 3, ttl_s: 5 }.encode(), &mut state);
+    assert_eq!(lease::leases(&state), [3]);
+    Kv.on_deadline(&context().at(Duration::from_secs(5)), &mut state);
+    assert!(lease::leases(&state).is_empty());
+}
+
+#[test]
+fn no_idempotency_record_is_from_the_future() {
+    let mut state = store();
+    disable_auth(&mut state);
+    let time = Duration::from_secs(1_000);
+    let command = IdempotentCommand { key: "once".into(), write: put("a", 0).encode(), ..IdempotentCommand::default() };
+    Kv.apply(&context().at(time), &command.into_command(), &mut state);
+    assert_eq!(give_up(&mut state, &[], false).time_min, time);
 }
 
 #[test]
