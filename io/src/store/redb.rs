@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ::redb::{Database, Durability, TableDefinition, WriteTransaction};
-use quorate_core::disk::{Disk, OpenMode};
+use quorate_core::disk::{Disk, File, OpenMode};
 use quorate_core::store_file::StoreFileError;
 
 use super::blocks::{BlockFile, OpenBlocksError, RedbBackend};
@@ -160,14 +160,18 @@ pub(super) fn open_blocks(
     mode: OpenMode,
     reserve: Option<Reserve>,
 ) -> Result<BlockFile> {
-    let file = match disk.open(path, mode) {
-        Ok(file) => file,
-        Err(e) if e.kind() == ErrorKind::NotFound => {
-            return Err(StoreError::corrupt(path, format!("{CURRENT} names it, and it is missing")));
-        }
-        Err(e) => return Err(StoreError::io(path, e)),
-    };
-    BlockFile::open(Box::new(DeferrableFile::new(file, reserve)), generation).map_err(|error| match error {
+    read_blocks(Box::new(DeferrableFile::new(open_file(disk, path, mode)?, reserve)), path, generation)
+}
+
+pub(super) fn open_file(disk: &DynDisk, path: &Path, mode: OpenMode) -> Result<<DynDisk as Disk>::File> {
+    disk.open(path, mode).map_err(|error| match error.kind() {
+        ErrorKind::NotFound => StoreError::corrupt(path, format!("{CURRENT} names it, and it is missing")),
+        _ => StoreError::io(path, error),
+    })
+}
+
+pub(super) fn read_blocks(file: Box<dyn File>, path: &Path, generation: u64) -> Result<BlockFile> {
+    BlockFile::open(file, generation).map_err(|error| match error {
         OpenBlocksError::Io(e) => StoreError::io(path, e),
         OpenBlocksError::Header(StoreFileError::Damaged) => {
             StoreError::corrupt(path, "the header at offset 0: neither copy is valid")

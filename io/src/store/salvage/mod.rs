@@ -12,6 +12,7 @@
 mod backup;
 mod replay;
 mod rows;
+mod sectors;
 mod state;
 mod tree;
 mod wal;

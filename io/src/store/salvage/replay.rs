@@ -67,12 +67,11 @@ pub struct Replayed {
 pub fn replay(state: &mut SalvagedState, wal: &SalvagedWal, rules: ReplayRules<'_>) -> Result<Replayed> {
     let mut replayed = Replayed::default();
     check_versions(state, rules.machine)?;
-    if is_superseded(wal, state.applied()) {
-        return Ok(replayed);
-    }
+    // The store may be a snapshot that has replaced the WAL's entries: recovery case J.
+    let is_superseded = state.applied().is_some_and(|applied| wal.contradicts(applied));
     // If the store's last entry is unknown, it is at least the purged one.
     let mut next = index_after(state.applied().or(wal.purged.filter(|_| state.is_position_lost)));
-    while let Some((_, location)) = wal.entries.get(&next) {
+    while !is_superseded && let Some((_, location)) = wal.entries.get(&next) {
         replayed.obstacle = apply(state, wal.read(*location)?, rules)?.map(|why| format!("entry {next} {why}"));
         if replayed.obstacle.is_some() {
             break;
@@ -80,18 +79,11 @@ pub fn replay(state: &mut SalvagedState, wal: &SalvagedWal, rules: ReplayRules<'
         replayed.applied += 1;
         next += 1;
     }
-    replayed.lost = lost_from(wal, next, rules)?;
+    replayed.lost = lost_from(wal, next, state.applied(), rules)?;
     if matches!(replayed.lost.first(), Some(LostEntry::Unreadable { .. })) {
         replayed.obstacle.get_or_insert_with(|| format!("the WAL is corrupt or missing at entry {next}"));
     }
     Ok(replayed)
-}
-
-/// Whether the store is a snapshot that has replaced the WAL's entries: recovery case J.
-fn is_superseded(wal: &SalvagedWal, applied: Option<LogId>) -> bool {
-    let Some(applied) = applied else { return false };
-    let first = wal.entries.range(applied.index..).next().map(|(_, (id, _))| *id);
-    first.is_some_and(|first| first.term < applied.term || (first.index == applied.index && first != applied))
 }
 
 fn check_versions(state: &SalvagedState, machine: &dyn StateMachine) -> Result<()> {
@@ -169,11 +161,12 @@ fn call_machine(state: &mut SalvagedState, context: &Context, command: &Command,
     }
 }
 
-/// Lists the entries from an index on, except for the readable ones that are no writes.
-fn lost_from(wal: &SalvagedWal, first: u64, rules: ReplayRules<'_>) -> Result<Vec<LostEntry>> {
+/// Lists the entries from an index on, except for the readable ones that are no writes. Those of an earlier term than
+/// `applied` were never committed, so they are no loss.
+fn lost_from(wal: &SalvagedWal, first: u64, applied: Option<LogId>, rules: ReplayRules<'_>) -> Result<Vec<LostEntry>> {
     let mut lost = Vec::new();
     let mut next = first;
-    for (&index, (_, location)) in wal.entries.range(first..) {
+    for (&index, (_, location)) in wal.entries.range(first..).filter(|(_, (id, _))| Some(*id) > applied) {
         if index > next {
             lost.push(LostEntry::Unreadable { first: next, last: Some(index - 1) });
         }
@@ -184,7 +177,7 @@ fn lost_from(wal: &SalvagedWal, first: u64, rules: ReplayRules<'_>) -> Result<Ve
     }
     if wal.is_end_lost {
         lost.push(LostEntry::Unreadable { first: next, last: None });
-    } else if let Some(last) = wal.last.filter(|last| last.index >= next) {
+    } else if let Some(last) = wal.last().filter(|last| last.index >= next && Some(*last) > applied) {
         lost.push(LostEntry::Unreadable { first: next, last: Some(last.index) });
     }
     Ok(lost)

@@ -15,11 +15,12 @@ use quorate_core::store_file::{self, decode_current};
 use quorate_core::store_index::{self, Extent, FileId, StoredRow};
 use quorate_core::{Value, ValueTail};
 
+use super::sectors::TolerantFile;
 use super::tree::{PageBounds, PageNumber, TreeItem, Trees};
 use crate::platform::DynDisk;
 use crate::store::bounds::{KeyBounds, ScanDirection};
 use crate::store::directory::{CURRENT, decode_error, generation_of, store_name};
-use crate::store::redb::{StoreFile, open_blocks};
+use crate::store::redb::{StoreFile, open_file, read_blocks};
 use crate::store::values::ValueFile;
 use crate::store::{Result, StoreError, StoreFault};
 use crate::sync::lock;
@@ -80,7 +81,8 @@ impl StoredRows {
         };
         let generation = current.clone().or_else(|error| only_generation(disk, dir).ok_or(error))?;
         let path = dir.join(store_name(generation));
-        let blocks = Arc::new(open_blocks(disk, &path, generation, OpenMode::Read, None)?);
+        let file = TolerantFile::new(open_file(disk, &path, OpenMode::Read)?);
+        let blocks = Arc::new(read_blocks(Box::new(file), &path, generation)?);
         let trees = Trees::open(StoreFile { path: path.clone(), blocks })?;
         let meta = trees.table("meta")?;
         let field = |name| match trees.get(meta, name) {

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::ops::ControlFlow::{self, Break, Continue};
+use std::ops::RangeBounds;
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_core::state_keys::{INTERNAL_KEYS, machine_key, stored, stored_bound};
+use quorate_core::state_keys::{INTERNAL_KEYS, TIME, machine_key, stored, stored_bound};
 use quorate_core::{LogId, StateMut, StateRef, Value};
 
 use super::rows::{Missed, ReadFailures, RowItem, StoredRows};
@@ -18,7 +19,7 @@ use crate::store::bounds::ScanDirection::{self, Forward, Reverse};
 use crate::store::bounds::{KeyBounds, is_empty};
 use crate::store::system_state::SystemState;
 use crate::store::view::with_values;
-use crate::store::{MemoryBase, Result};
+use crate::store::{MemoryBase, Result, StoreError};
 
 /// A range of the state machine's keys.
 pub type RowRange = (Bound<Bytes>, Bound<Bytes>);
@@ -48,10 +49,13 @@ impl SalvagedState {
     /// The last commit of the store in a data directory.
     ///
     /// # Errors
-    /// No row can be found, or a newer version wrote the store.
+    /// [`StoreError::Damaged`] if no row can be found. A file cannot be opened, or a newer version wrote the store.
     pub fn open(disk: &DynDisk, data_dir: &Path) -> Result<Self> {
         let failures = Arc::default();
-        let rows = StoredRows::open(disk, &data_dir.join("store"), &failures)?;
+        let rows = StoredRows::open(disk, &data_dir.join("store"), &failures).map_err(|error| match &error {
+            StoreError::Io { file, source } if error.is_bad_data() => StoreError::corrupt(file, source.to_string()),
+            _ => error,
+        })?;
         let mut gaps: Vec<PageBounds> = Vec::new();
         let mut system_rows = Vec::new();
         let mut follows_gap = false;
@@ -83,6 +87,11 @@ impl SalvagedState {
     /// The last entry that the state includes, if that is known.
     pub fn applied(&self) -> Option<LogId> {
         self.position.applied
+    }
+
+    /// Whether the row with the cluster time is unreadable.
+    pub fn is_time_lost(&self) -> bool {
+        self.gaps.iter().any(|gap| gap.contains(&Bytes::from_static(&TIME)))
     }
 
     /// The ranges in which the rows of the store are unreadable, in order.

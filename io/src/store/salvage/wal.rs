@@ -1,8 +1,8 @@
 //! The entries of a WAL that are readable. Unlike recovery, the scan continues after a corrupt batch.
 //!
 //! Batches are numbered, so a missing number is a *hole*. The next entry, truncation or base shows where the log ended
-//! after it. A hole may hide a truncation, so an entry that is not known to be committed is dropped as soon as a later
-//! record casts doubt on it.
+//! after it. A hole may hide a truncation, and an installed snapshot replaces entries without one. So the entries that
+//! are not known to be committed are dropped as soon as a record names an id that they may not lead to.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,12 +12,13 @@ use bytes::Bytes;
 use quorate_core::disk::{Disk, File, OpenMode, read_file};
 use quorate_core::log::format::{
     BATCH_HEADER_BYTES, BLOCK_BYTES, BatchHeader, BatchKind, HeaderError, SEGMENT_BYTES_MAX, batch_body,
-    decode_batch_header, decode_segment_header, parse_segment_name, segment_name,
+    decode_batch_header, decode_segment_header, encode_batch, parse_segment_name, segment_name,
 };
 use quorate_core::log::record::{self, Record, RecordError};
 use quorate_core::log::writer::RecordLocation;
 use quorate_core::{Entry, LogId, identity};
 
+use super::sectors::TolerantFile;
 use crate::platform::DynDisk;
 use crate::store::{Result, StoreError};
 
@@ -27,13 +28,14 @@ pub struct SalvagedWal {
     dir: PathBuf,
     /// By index. Purged entries stay as long as their segment does.
     pub(super) entries: BTreeMap<u64, (LogId, RecordLocation)>,
-    /// The last entry that is known to exist, whether it is readable or not.
-    pub(super) last: Option<LogId>,
+    /// The last entry of the log, whether it is readable or not.
+    last: Option<LogId>,
     /// Whether a hole follows that entry.
     pub(super) is_end_lost: bool,
     pub(super) purged: Option<LogId>,
     committed: Option<LogId>,
-    sequence: Option<u64>,
+    /// The last valid batch.
+    previous: Option<BatchHeader>,
     /// Whether there are invalid bytes after the last valid batch.
     is_torn: bool,
 }
@@ -55,7 +57,7 @@ impl SalvagedWal {
             is_end_lost: true,
             purged: None,
             committed: None,
-            sequence: None,
+            previous: None,
             is_torn: false,
         };
         let Some(uuid) = wal.uuid(&segments)? else { return Ok(wal) };
@@ -68,12 +70,12 @@ impl SalvagedWal {
     /// Whether the WAL ends in a batch that a crash has torn before it was acknowledged. Corruption of the very last
     /// batch looks the same.
     pub fn is_torn(&self) -> bool {
-        self.is_torn
+        self.is_torn && !self.is_end_lost
     }
 
-    /// The last entry that is known to exist.
+    /// The last entry that is known to exist. An installed snapshot is committed before it replaces the log.
     pub fn last(&self) -> Option<LogId> {
-        self.last
+        self.last.max(self.committed)
     }
 
     /// Whether the WAL has every entry from the cluster's first one up to `applied`, and so can replace the store.
@@ -83,9 +85,15 @@ impl SalvagedWal {
         has_applied && (self.entries.range(..=last).count() as u64).checked_sub(1) == Some(last)
     }
 
+    /// Whether the entries from this one's index on cannot be in one log with it.
+    pub(super) fn contradicts(&self, id: LogId) -> bool {
+        let first = self.entries.range(id.index..).next().map(|(_, (first, _))| *first);
+        first.is_some_and(|first| first.term < id.term || (first.index == id.index && first != id))
+    }
+
     /// Reads an entry again.
     pub(super) fn read(&self, location: RecordLocation) -> Result<Entry> {
-        let bytes = self.read_range(location.segment, location.offset, location.len.into())?;
+        let (bytes, _) = self.read_range(location.segment, location.offset, location.len.into())?;
         match record::decode_one(&bytes) {
             Ok(Record::Entry(entry)) if record::checksum(&bytes) == location.crc => Ok(entry),
             _ => {
@@ -104,7 +112,7 @@ impl SalvagedWal {
         let stored = read_file(&self.disk, &self.dir.join(identity::FILE_NAME)).ok();
         let mut log = stored.and_then(|bytes| identity::decode(&bytes).ok());
         for segment in segments {
-            match decode_segment_header(&self.read_range(*segment, 0, BLOCK_BYTES)?) {
+            match decode_segment_header(&self.read_range(*segment, 0, BLOCK_BYTES)?.0) {
                 Ok((own, _)) => log = log.or(Some(own)),
                 Err(error @ HeaderError::UnknownVersion(_)) => return Err(self.newer(*segment, error)),
                 Err(HeaderError::Invalid) => {}
@@ -113,24 +121,15 @@ impl SalvagedWal {
         Ok(log.map(|log| log.uuid))
     }
 
-    /// Reads up to the end of the file. A bad sector reads as invalid bytes.
-    fn read_range(&self, segment: u64, offset: u64, len: u64) -> Result<Bytes> {
+    /// Reads up to the end of the file. Also returns [where the bad sectors end](TolerantFile::bad_end).
+    fn read_range(&self, segment: u64, offset: u64, len: u64) -> Result<(Bytes, u64)> {
         let path = self.path(segment);
         let io_error = |error| StoreError::io(&path, error);
-        let file = self.disk.open(&path, OpenMode::Read).map_err(io_error)?;
+        let file = TolerantFile::new(self.disk.open(&path, OpenMode::Read).map_err(io_error)?);
         let available = file.len().map_err(io_error)?.saturating_sub(offset);
         let mut bytes = vec![0; len.min(available) as usize];
-        if file.read_at(offset, &mut bytes).is_ok() {
-            return Ok(bytes.into());
-        }
-        for (number, block) in (0..).zip(bytes.chunks_mut(BLOCK_BYTES as usize)) {
-            match file.read_at(offset + number * BLOCK_BYTES, block).map_err(io_error) {
-                Ok(_) => {}
-                Err(error) if error.is_bad_data() => block.fill(0xff),
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(bytes.into())
+        file.read_at(offset, &mut bytes).map_err(io_error)?;
+        Ok((bytes.into(), file.bad_end()))
     }
 
     fn newer(&self, segment: u64, why: impl std::fmt::Display) -> StoreError {
@@ -138,45 +137,67 @@ impl SalvagedWal {
     }
 
     fn scan_segment(&mut self, uuid: u128, segment: u64) -> Result<()> {
-        let bytes = self.read_range(segment, 0, SEGMENT_BYTES_MAX)?;
+        let (bytes, bad_end) = self.read_range(segment, 0, SEGMENT_BYTES_MAX)?;
         let mut offset = BLOCK_BYTES;
+        let mut valid_end = offset;
         while let Some(rest) = bytes.get(offset as usize..).filter(|rest| !rest.is_empty()) {
             let header = match decode_batch_header(uuid, segment, offset, rest) {
                 Err(error @ HeaderError::UnknownVersion(_)) => return Err(self.newer(segment, error)),
                 header => header.ok(),
             };
             if let Some(header) = header.filter(|header| batch_body(header, &bytes).is_some()) {
+                self.is_end_lost |= !self.is_next(uuid, &header);
                 self.add_batch(&header, &bytes).map_err(|error| self.newer(segment, error))?;
                 offset = header.end();
+                valid_end = offset;
                 continue;
             }
             if let Some(header) = header {
                 // A crash tears only the batch after the last durable one, and truncates no file.
-                self.is_end_lost |= !self.is_next(&header) || header.end() > bytes.len() as u64;
+                self.is_end_lost |= !self.is_next(uuid, &header) || header.end() > bytes.len() as u64;
             }
-            self.is_torn |= rest.iter().take(BATCH_HEADER_BYTES).any(|byte| *byte != 0);
             offset += BLOCK_BYTES;
         }
+        let from = |offset: u64| bytes.get(offset as usize..).unwrap_or_default();
+        let has_data_from = |offset| from(offset).iter().any(|byte| *byte != 0);
+        // Without a header, nothing shows that several blocks are one batch. A crash causes no bad sector.
+        let torn = decode_batch_header(uuid, segment, valid_end, from(valid_end));
+        let torn_end = torn.map_or(valid_end + BLOCK_BYTES, |header| header.end());
+        self.is_end_lost |= has_data_from(torn_end) || bad_end > valid_end;
+        self.is_torn |= has_data_from(valid_end);
         // Space is preallocated in whole blocks.
         self.is_end_lost |= !(bytes.len() as u64).is_multiple_of(BLOCK_BYTES);
         Ok(())
     }
 
-    fn is_next(&self, header: &BatchHeader) -> bool {
-        self.sequence.and_then(|last| last.checked_add(1)) == Some(header.sequence)
+    /// Whether no record lies between the last valid batch and this one.
+    fn is_next(&self, uuid: u128, header: &BatchHeader) -> bool {
+        let Some(previous) = self.previous else { return false };
+        match header.sequence.checked_sub(previous.sequence) {
+            Some(1) => true,
+            // A seal follows from its predecessor, so the chain of CRCs shows whether the missing batch was one.
+            Some(2) => {
+                let BatchHeader { segment, sequence, crc, .. } = previous;
+                let empty = vec![0; BATCH_HEADER_BYTES];
+                let (_, seal) = encode_batch(uuid, BatchKind::Seal, segment, previous.end(), sequence + 1, crc, empty);
+                header.prev_crc == seal
+            }
+            _ => false,
+        }
     }
 
     fn add_batch(&mut self, header: &BatchHeader, segment_bytes: &Bytes) -> Result<(), RecordError> {
-        self.is_end_lost |= !self.is_next(header);
-        self.sequence = Some(header.sequence);
+        self.previous = Some(*header);
         self.is_torn = false;
         let start = header.offset as usize + BATCH_HEADER_BYTES;
         let body = segment_bytes.slice(start..start + header.body_len as usize);
         if header.kind == BatchKind::Base {
             let base = record::decode_base(&body)?;
+            if let Some(committed) = base.committed {
+                self.commit(committed);
+            }
             self.end_at(base.last);
             self.purged = base.purged;
-            self.committed = self.committed.max(base.committed);
             return Ok(());
         }
         let mut at = 0;
@@ -201,12 +222,9 @@ impl SalvagedWal {
                 self.last = Some(log_id);
             }
             Record::Truncate(after) => self.end_at(after),
-            Record::Committed(id) => {
-                self.confirm(id);
-                self.committed = self.committed.max(Some(id));
-            }
+            Record::Committed(id) => self.commit(id),
             Record::Purge(id) => {
-                self.confirm(id);
+                self.commit(id);
                 self.purged = Some(id);
                 self.last = self.last.max(Some(id));
             }
@@ -224,9 +242,16 @@ impl SalvagedWal {
         self.is_end_lost = false;
     }
 
-    /// Drops the uncommitted entries if the log has another entry in the place of this one.
+    fn commit(&mut self, id: LogId) {
+        self.confirm(id);
+        self.committed = self.committed.max(Some(id));
+    }
+
+    /// Drops the uncommitted entries, unless they are certain to be in one log with this entry.
     fn confirm(&mut self, id: LogId) {
-        if self.entries.get(&id.index).is_some_and(|(own, _)| *own != id) {
+        // Across a gap, only a common term proves that.
+        let is_foreign_end = |(_, (last, _)): (_, &(LogId, _))| last.index < id.index && last.term != id.term;
+        if self.contradicts(id) || self.entries.last_key_value().is_some_and(is_foreign_end) {
             self.remove_after(self.committed);
         }
     }

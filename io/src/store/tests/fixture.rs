@@ -35,7 +35,7 @@ pub fn file_names(dir: &TempDir) -> Vec<String> {
 /// The real disk, which fails after a set number of changes as if the process were killed. It can also be full: then
 /// writes fail, but syncs, renames and removals succeed.
 #[derive(Clone, Debug)]
-pub struct CrashDisk(Arc<AtomicI64>, Arc<AtomicBool>, Arc<AtomicU64>, Arc<AtomicU64>, Arc<DiskTraffic>);
+pub struct CrashDisk(Arc<AtomicI64>, Arc<AtomicBool>, Arc<AtomicU64>, Arc<AtomicU64>, Arc<DiskTraffic>, Arc<AtomicU64>);
 
 /// Disk statistics. Sizes are in bytes.
 #[derive(Debug, Default)]
@@ -58,6 +58,7 @@ impl CrashDisk {
             Arc::default(),
             Arc::new(u64::MAX.into()),
             Arc::default(),
+            Arc::new(u64::MAX.into()),
         )
     }
 
@@ -68,6 +69,11 @@ impl CrashDisk {
     /// Sets the volume size that `free_bytes` assumes.
     pub fn set_volume(&self, bytes: u64) {
         self.3.store(bytes, Ordering::SeqCst);
+    }
+
+    /// Makes every read that includes this offset fail with `EIO`, in all files.
+    pub fn set_bad_sector(&self, offset: u64) {
+        self.5.store(offset, Ordering::SeqCst);
     }
 
     /// How often a value file was read.
@@ -98,6 +104,9 @@ impl CrashDisk {
 impl File for CrashFile {
     fn read_once(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
         self.1.2.fetch_add(self.2.into(), Ordering::SeqCst);
+        if (offset..offset + buf.len() as u64).contains(&self.1.5.load(Ordering::SeqCst)) {
+            return Err(rustix::io::Errno::IO.into());
+        }
         self.0.read_once(offset, buf)
     }
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {

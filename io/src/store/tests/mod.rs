@@ -7,5 +7,6 @@ mod fixture;
 mod format_2;
 mod model;
 mod pacing;
+mod salvage;
 mod store;
 mod transfer;
