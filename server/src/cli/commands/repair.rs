@@ -11,7 +11,7 @@ use quorate::inside::store::salvage::{BackupWriter, ReplayRules, Replayed, Salva
 use quorate::inside::tokio::RealDisk;
 use quorate::inside::{DynDisk, has_data};
 use quorate_kv::auth::AuthStatus;
-use quorate_kv::salvage::{self, GivenUp};
+use quorate_kv::salvage::{self, GivenUp, Loss};
 use quorate_kv::{Contents, Kv};
 use quorate_store::inside::util::units;
 
@@ -143,7 +143,8 @@ fn best_state(disk: &DynDisk, dir: &Path, wal: &SalvagedWal) -> Result<Salvaged,
 fn complete(mut state: SalvagedState, wal: &SalvagedWal) -> Result<Salvaged, StoreError> {
     let replayed = replay(&mut state, wal, RULES)?;
     let gaps = state.gaps();
-    let given_up = salvage::give_up(&mut state, &gaps, !replayed.lost.is_empty());
+    let mut given_up = salvage::give_up(&mut state, &gaps, !replayed.lost.is_empty());
+    given_up.losses.extend(state.is_time_lost().then_some(Loss::Metadata("the cluster time; leases may expire late")));
     state.check()?;
     Ok(Salvaged { state, replayed, given_up })
 }

@@ -82,7 +82,11 @@ impl RepairReport {
         let leases = pluralize(self.contents.leases, "lease");
         let users = pluralize(self.contents.users, "user");
         let authentication = if self.is_auth_enabled { "enabled" } else { "disabled" };
-        let verdict = if self.is_complete() { "nothing is lost" } else { "it lacks what is listed above" };
+        let verdict = match (self.is_complete(), self.is_wal_torn) {
+            (true, false) => "nothing is lost",
+            (true, true) => "it lacks at most that batch",
+            (false, _) => "it lacks what is listed above",
+        };
         format!(
             "wrote {keys}, {leases} and {users} (authentication is {authentication}) as of revision {} to {file}; \
              {verdict}\ncreate a new cluster from it with `quorate restore {file}`, in an empty data directory",
