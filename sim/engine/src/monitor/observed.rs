@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate::inside::store::has_read_failed;
 use quorate_check::history::Violation;
 use quorate_core::{Context, Layout, StateMachine, StateMut, StateRef, Value, Work};
 
@@ -127,6 +128,10 @@ impl ObservedMachine {
         let counted = self.machine.layout().counted;
         let mut changes = ChangeRecorder { state, hashes: Vec::new(), pairs, deleted, counted, exempt };
         let response = change(&mut changes);
+        // The node discards this call, and a snapshot may take the place of its retry.
+        if has_read_failed() {
+            return response;
+        }
         if let Some(deleted) = &changes.deleted {
             self.check_work(context, &ApplyCall { command, deleted }, work_since(changes.exempt.get()));
         }
