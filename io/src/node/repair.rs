@@ -117,7 +117,7 @@ impl NodeInner {
         let mut attempts = FuturesUnordered::new();
         loop {
             let mut next_in = None;
-            while store.corrupt_values().count() > 0 && !REPAIR.in_flight_max.is_reached_by(attempts.len()) {
+            while !store.corrupt_values().is_empty() && !REPAIR.in_flight_max.is_reached_by(attempts.len()) {
                 // The rewrite may need the space that only further commands can free.
                 if REPAIR.patch_bytes_max.is_reached_by(store.patch_bytes()) && store.awaited_value().is_none() {
                     next_in = Some(MEMORY_POLL_INTERVAL);
@@ -191,6 +191,7 @@ impl NodeInner {
         };
         let is_lost = failures.iter().all(|failure| *failure == NoCopy::Corrupt || is_missing_from(failure, own_index));
         let awaited = store.awaited_value().filter(|(value, _)| value.extent == task.value.extent);
+        let is_awaited = awaited.is_some();
         let blocks_apply = awaited.is_some_and(|(_, waited)| waited >= REBUILD_AFTER);
         let has_snapshot =
             |failure: &NoCopy| *failure == NoCopy::OlderVersion || is_missing_from(failure, own_index + 1);
@@ -201,7 +202,9 @@ impl NodeInner {
             tracing::warn!("no peer supplies a copy of {name}: the store must be rebuilt");
             store.demand_rebuild(task.cause.clone());
         }
-        if store.corrupt_values().fail_attempt(task, is_lost) && store.fault().is_none() {
+        // `apply` may have moved the value in the batch that it had to discard.
+        let is_obsolete = !is_in_use && !is_awaited;
+        if store.corrupt_values().fail_attempt(task, is_lost, is_obsolete) && store.fault().is_none() {
             tracing::error!("no member has a good copy of {name}: requests that need it fail, and all others succeed");
         }
     }

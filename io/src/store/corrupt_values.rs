@@ -67,6 +67,8 @@ struct Entry {
     is_in_flight: bool,
     /// Whether every peer responded to the last attempt, and none had a copy.
     is_lost: bool,
+    /// Whether the newest state no longer had the value at that attempt. Only an older view can still need it.
+    is_obsolete: bool,
 }
 
 impl Entry {
@@ -188,6 +190,18 @@ impl CorruptValues {
         }
     }
 
+    /// Waits until another report evicts no value that has yet to get its first attempt, with room for those of
+    /// requests. Lost values do not count: they could fill the registry for ever.
+    pub(crate) async fn wait_for_room(&self) {
+        let mut changes = self.changes();
+        let untried = || lock(&self.0.entries).values().filter(|entry| entry.failed_at.is_none()).count();
+        while 2 * untried() >= REPAIR.values_max.get() {
+            probe!("scrubber: it waits for the repairs of its findings");
+            // The sender is in `self`.
+            _ = changes.changed().await;
+        }
+    }
+
     pub(crate) fn changes(&self) -> <OrderedWatch as Watch>::Receiver<()> {
         lock(&self.0.changes).subscribe()
     }
@@ -213,15 +227,17 @@ impl CorruptValues {
         self.change(|entries| entries.remove(&id_of(task.value.extent)));
     }
 
-    /// Ends an attempt without a copy. Returns whether the value was not known to be lost before, and is now.
-    pub(crate) fn fail_attempt(&self, task: &RepairTask, is_lost: bool) -> bool {
+    /// Ends an attempt without a copy. Returns whether the newest state has the value, which is newly known to be lost.
+    pub(crate) fn fail_attempt(&self, task: &RepairTask, is_lost: bool, is_obsolete: bool) -> bool {
         self.change(|entries| {
             let Some(entry) = entries.get_mut(&id_of(task.value.extent)) else { return false };
             entry.failed_at = Some(Moment::now());
             entry.backoff = (2 * entry.backoff).clamp(RETRY_MIN, RETRY_MAX);
             entry.is_in_flight = false;
-            let was_lost = std::mem::replace(&mut entry.is_lost, is_lost);
-            is_lost && !was_lost
+            let was_lost = entry.is_lost && !entry.is_obsolete;
+            entry.is_lost = is_lost;
+            entry.is_obsolete = is_obsolete;
+            is_lost && !is_obsolete && !was_lost
         })
     }
 
@@ -237,15 +253,19 @@ impl CorruptValues {
         })
     }
 
-    /// How many values are corrupt.
+    /// How many values are corrupt, except obsolete ones.
     pub(crate) fn count(&self) -> usize {
-        lock(&self.0.entries).len()
+        lock(&self.0.entries).values().filter(|entry| !entry.is_obsolete).count()
     }
 
-    /// The values that an attempt could not repair, each with whether it is lost.
+    pub(crate) fn is_empty(&self) -> bool {
+        lock(&self.0.entries).is_empty()
+    }
+
+    /// The values of the newest state that an attempt could not repair, each with whether it is lost.
     pub(crate) fn unrepaired(&self) -> Vec<(CorruptValue, bool)> {
         let entries = lock(&self.0.entries);
-        let failed = entries.values().filter(|entry| entry.failed_at.is_some());
+        let failed = entries.values().filter(|entry| entry.failed_at.is_some() && !entry.is_obsolete);
         failed.map(|entry| (entry.task.value.clone(), entry.is_lost)).collect()
     }
 
@@ -264,6 +284,8 @@ impl CorruptValues {
 fn add_report(entries: &mut BTreeMap<ValueId, Entry>, task: RepairTask) {
     let id = id_of(task.value.extent);
     if let Some(entry) = entries.get_mut(&id) {
+        // The value may have moved to another key, under which the newest state has it.
+        entry.is_obsolete &= entry.task.key == task.key;
         entry.task = task;
         entry.reported_at = Moment::now();
         return;
@@ -274,12 +296,20 @@ fn add_report(entries: &mut BTreeMap<ValueId, Entry>, task: RepairTask) {
             return;
         }
         // The next read of the evicted value reports it again.
-        let oldest = entries.iter().min_by_key(|(_, entry)| entry.reported_at).map(|(id, _)| *id);
+        let oldest = entries.iter().min_by_key(|(_, entry)| (entry.failed_at.is_none(), entry.reported_at));
+        let oldest = oldest.map(|(id, _)| *id);
         entries.retain(|id, _| Some(*id) != oldest);
     }
     tracing::warn!(cause = %task.cause.cause(), "{} is corrupt: this node looks for a good copy", task.value.name);
     let reported_at = Moment::now();
-    let entry =
-        Entry { task, reported_at, failed_at: None, backoff: Duration::ZERO, is_in_flight: false, is_lost: false };
+    let entry = Entry {
+        task,
+        reported_at,
+        failed_at: None,
+        backoff: Duration::ZERO,
+        is_in_flight: false,
+        is_lost: false,
+        is_obsolete: false,
+    };
     entries.insert(id, entry);
 }

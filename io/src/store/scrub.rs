@@ -55,7 +55,8 @@ impl IndexView {
 }
 
 impl StoreView {
-    /// Verifies the durable values after a stored key, and reports corrupt ones for repair. Blocks.
+    /// Verifies the durable values after a stored key, and reports a corrupt one for repair, which ends the step.
+    /// Blocks.
     ///
     /// # Errors
     /// The store has failed.
@@ -65,16 +66,18 @@ impl StoreView {
         for pair in self.base.rows(after.map_or(Unbounded, Excluded), Unbounded) {
             let (key, row) = pair.inspect_err(|error| hooks.record_error(error))?;
             step.cost_bytes += ROW_BYTES;
+            let mut is_corrupt = false;
             if let Some(tail) = &row.tail {
                 tail.drop_cached();
                 if let Err(error) = hooks.read_tail(tail, || TailOrigin::new(&key, &row.head)) {
                     hooks.record_error(&error);
                     self.check_store()?;
+                    is_corrupt = true;
                 }
                 step.bytes += u64::from(tail.extent.len);
                 step.cost_bytes += u64::from(tail.extent.len).max(BLOCK_BYTES as u64);
             }
-            if SCRUB.step_bytes.is_reached_by(step.cost_bytes) {
+            if SCRUB.step_bytes.is_reached_by(step.cost_bytes) || is_corrupt {
                 step.last_key = Some(key);
                 break;
             }

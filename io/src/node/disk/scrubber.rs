@@ -164,6 +164,8 @@ impl ScrubPass<'_> {
         let mut after: Option<Bytes> = None;
         loop {
             let store = self.scrubber.ctx.store.clone();
+            // A bad region of the disk can have more values than the node remembers.
+            store.corrupt_values().wait_for_room().await;
             let step = self.job.run(move || store.view().scrub_values(after.as_deref())).await;
             let step = step.map_err(|_| StoreError::Stopped)??;
             self.finish_step(step.bytes, step.cost_bytes).await;
