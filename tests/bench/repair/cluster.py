@@ -120,7 +120,7 @@ class Load:
 
     def missing_at(self, node, consistency="linearizable"):
         """The acknowledged keys that a node lacks."""
-        status, body = node.request("GET", f"/kv?prefix=small-&keys_only=true&consistency={consistency}")
+        status, body = node.request("GET", f"/kv?prefix=small-&limit=all&keys_only=true&consistency={consistency}")
         assert status == 200, body
         listed = set(body.decode().split('"'))
         return [key for key in self.written if key not in listed]

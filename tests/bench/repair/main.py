@@ -76,7 +76,7 @@ def two_volumes(binary):
         survivor, *lost = cluster.nodes
         with Load([survivor], reads=False) as before:
             time.sleep(2)
-        assert before.written and not before.missing_at(survivor)
+        assert before.written and not before.missing_at(survivor), "the survivor has not caught up"
         survivor.process.send_signal(signal.SIGSTOP)
         for node in lost:
             cluster.lose_volume(node)

@@ -19,22 +19,27 @@ def run_load(cluster, load, clients):
     return measure(cluster.binary, load, clients, 1, SECONDS, addresses, pids)
 
 
-def take_turn(default, disabled, load, clients):
-    """The measurement of each mode."""
-    default.thaw()
-    periodic = run_load(default, load, clients)
-    assert all(scrubber["pass_bytes"] for scrubber in default.scrubbers()), "the pass has ended: raise MEGABYTES"
-    default.freeze()
-    disabled.thaw()
-    off = run_load(disabled, load, clients)
-    # The second pass follows the first, so that they outlast the load.
-    for _ in range(2):
-        disabled.nodes[0].request("POST", "/cluster/scrub")
-        time.sleep(0.1)
-    requested = run_load(disabled, load, clients)
-    until("the passes end", lambda: not any(scrubber["requested"] for scrubber in disabled.scrubbers()), 600)
-    disabled.freeze()
-    return {"off": off, "default": periodic, "requested": requested}
+def take_turn(cluster, load, clients):
+    cluster.thaw()
+    result = run_load(cluster, load, clients)
+    is_scrubbing = [scrubber["pass_bytes"] is not None for scrubber in cluster.scrubbers()]
+    assert is_scrubbing == [scrubber["periodic"] for scrubber in cluster.scrubbers()], "a pass has ended: raise MEGABYTES"
+    cluster.freeze()
+    return result
+
+
+def run_with_requested_pass(cluster, load, clients):
+    # This pass follows one that is in progress, so that the scrubbers work throughout.
+    cluster.nodes[0].request("POST", "/cluster/scrub")
+    return run_load(cluster, load, clients)
+
+
+def rows(load, clients, results):
+    rates = {mode: median(it.per_second for it in turns) for mode, turns in results.items()}
+    p99s = {mode: median(it.p99_ms for it in turns) for mode, turns in results.items()}
+    for mode in results:
+        rate = f"{rates[mode]:.0f} | {rates[mode] / rates['off']:.2f}"
+        yield f"| {load} | {clients} | {mode} | {rate} | {p99s[mode]:.2f} | {p99s[mode] / p99s['off']:.2f} |"
 
 
 def scrubber_cost(binary):
@@ -51,15 +56,14 @@ def scrubber_cost(binary):
         disabled.freeze()
         until("the first pass", lambda: time.sleep(1) or all(it["pass_bytes"] for it in default.scrubbers()))
         default.freeze()
-        lines = ["", "| load | clients | scrubber | operations/s | ratio | p99, ms | ratio |", "|---|--:|---|--:|--:|--:|--:|"]
-        for load, clients in LOADS:
-            results = defaultdict(list)
+        results = {load: defaultdict(list) for load in LOADS}
+        for load in LOADS:
             for _ in range(TURNS):
-                for mode, result in take_turn(default, disabled, load, clients).items():
-                    results[mode].append(result)
-            rates = {mode: median(it.per_second for it in turns) for mode, turns in results.items()}
-            p99s = {mode: median(it.p99_ms for it in turns) for mode, turns in results.items()}
-            for mode in results:
-                rate = f"{rates[mode]:.0f} | {rates[mode] / rates['off']:.2f}"
-                lines.append(f"| {load} | {clients} | {mode} | {rate} | {p99s[mode]:.2f} | {p99s[mode] / p99s['off']:.2f} |")
-        return "\n".join(lines)
+                results[load]["off"].append(take_turn(disabled, *load))
+                results[load]["default"].append(take_turn(default, *load))
+        # Last, because a pass takes far longer than a turn.
+        disabled.thaw()
+        for load in LOADS:
+            results[load]["requested"] = [run_with_requested_pass(disabled, *load) for _ in range(TURNS)]
+        lines = ["", "| load | clients | scrubber | operations/s | ratio | p99, ms | ratio |", "|---|--:|---|--:|--:|--:|--:|"]
+        return "\n".join(lines + [row for load in LOADS for row in rows(*load, results[load])])
