@@ -137,7 +137,7 @@ impl<P: Platform> Node<P> {
             snapshots_installed: store.metrics().installs.load(Relaxed),
             corrupt_values: store.corrupt_values().count() as u64,
             values_repaired: store.corrupt_values().repaired(),
-            is_repair_pending: store.awaits_repair(),
+            is_repair_pending: store.is_repair_pending(),
             is_defragmenting: store.is_rewriting(),
             is_log_corrupt: log.is_corrupt(),
             log_repairs: log.repairs(),

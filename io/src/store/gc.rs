@@ -51,7 +51,7 @@ fn is_victim(used: &UsedFile, thresholds: &Thresholds, mode: GcMode) -> bool {
 /// Whether a rewrite should start. `may_convert` says whether all members can read format 2.
 pub(super) fn is_due(view: &IndexView, thresholds: &Thresholds, may_convert: bool) -> bool {
     let Some(summary) = &view.summary else { return may_convert };
-    if view.awaits_repair() {
+    if view.is_repair_pending() {
         return true;
     }
     if view.is_fresh {

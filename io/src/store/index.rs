@@ -188,7 +188,7 @@ impl IndexView {
     }
 
     /// Whether the files have corruption that only a rewrite can remove.
-    pub(crate) fn awaits_repair(&self) -> bool {
+    pub(crate) fn is_repair_pending(&self) -> bool {
         self.file.backing.blocks.is_suspect() || self.files().any(|used| used.file.patches.await_rewrite())
     }
 

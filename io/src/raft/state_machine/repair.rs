@@ -39,8 +39,8 @@ impl StateMachineStore {
     }
 
     /// Whether the files have corruption that only a rewrite can remove.
-    pub(crate) fn awaits_repair(&self) -> bool {
-        lock(&self.inner.layers).durable().1.index().is_some_and(|index| index.awaits_repair())
+    pub(crate) fn is_repair_pending(&self) -> bool {
+        lock(&self.inner.layers).durable().1.index().is_some_and(|index| index.is_repair_pending())
     }
 
     pub(crate) fn is_rewriting(&self) -> bool {
