@@ -105,6 +105,7 @@
 #![cfg_attr(not(unix), doc = compile_error!("quorate needs Linux or another Unix system. On Windows, use WSL 2"))]
 #![cfg(unix)]
 
+pub mod archive;
 mod compat;
 mod disk;
 mod node;
@@ -152,6 +153,7 @@ pub use transport::TransportConfig;
 #[doc(hidden)]
 #[allow(missing_docs, reason = "each item is documented at its definition")]
 pub mod inside {
+    pub use crate::archive::bucket::{Bucket, ListedObject, ListingPage, ObjectBody};
     pub use crate::disk::jobs::{Jobs, JobsStopped};
     pub use crate::node::inspect::{discard_data_on, has_data, has_data_on, inspect_on, is_node_file};
     pub use crate::node::{

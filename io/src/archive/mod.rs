@@ -1,0 +1,3 @@
+//! Continuous backup.
+
+pub(crate) mod bucket;
