@@ -58,6 +58,9 @@
 //! satisfies the invariants of its type. It never panics, and allocates at most a small multiple of its input.
 
 pub mod admission;
+// `quorate::archive` exports what users need. The rest may change in any release; the formats do not.
+#[doc(hidden)]
+pub mod archive;
 pub mod bootstrap;
 pub mod cluster_time;
 pub mod config;
@@ -96,7 +99,7 @@ pub use types::{
 };
 
 // The state machine interface.
-pub use machine::{Context, StateMachine, StateMut, StateRef, fenced};
+pub use machine::{Context, RevisionSkip, Revisions, StateMachine, StateMut, StateRef, fenced};
 pub use value::{Layout, Value, ValueTail};
 
 // Metering of reads.

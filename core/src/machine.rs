@@ -242,6 +242,32 @@ pub trait StateMachine: Send + Sync + 'static {
     fn layout(&self) -> Layout {
         Layout::default()
     }
+
+    /// The store's revisions, for continuous backup. Without them, an archive uses log indexes.
+    #[doc(hidden)]
+    fn archive_revisions(&self) -> Option<&'static dyn Revisions> {
+        None
+    }
+}
+
+/// The revisions of a state machine. They never decrease.
+#[doc(hidden)]
+pub trait Revisions: Sync {
+    /// The revision of a state.
+    fn current(&self, state: &dyn StateRef) -> u64;
+
+    /// Prepares a state for a new cluster, whose revisions must be far above `used`.
+    fn skip_past(&self, state: &dyn StateRef, used: u64) -> RevisionSkip;
+}
+
+/// The result of [`Revisions::skip_past`].
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RevisionSkip {
+    /// The new cluster's own revisions start here.
+    pub first_revision: u64,
+    /// The rows to put into the state.
+    pub rows: Vec<(Bytes, Bytes)>,
 }
 
 impl<M: StateMachine + ?Sized> StateMachine for std::sync::Arc<M> {
@@ -263,5 +289,9 @@ impl<M: StateMachine + ?Sized> StateMachine for std::sync::Arc<M> {
 
     fn layout(&self) -> Layout {
         (**self).layout()
+    }
+
+    fn archive_revisions(&self) -> Option<&'static dyn Revisions> {
+        (**self).archive_revisions()
     }
 }

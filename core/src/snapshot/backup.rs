@@ -130,6 +130,7 @@ impl PartReader {
 #[derive(Debug, Default)]
 pub struct BackupVerifier {
     reader: PartReader,
+    manifest: Option<Manifest>,
     chunks: ChunkVerifier,
     pairs: u64,
 }
@@ -163,7 +164,7 @@ impl BackupVerifier {
         self.reader.push(bytes);
         while let Some(part) = self.reader.next_part()? {
             match part {
-                Part::Manifest(_) => {}
+                Part::Manifest(manifest) => self.manifest = Some(manifest),
                 Part::Chunk(chunk) => {
                     let pairs = self.chunks.chunk(&chunk)?;
                     for (key, value) in pairs.iter().filter_map(|(key, value)| Some((machine_key(key)?, value))) {
@@ -175,6 +176,11 @@ impl BackupVerifier {
             }
         }
         Ok(())
+    }
+
+    /// The manifest, once it was pushed.
+    pub fn manifest(&self) -> Option<&Manifest> {
+        self.manifest.as_ref()
     }
 
     /// Marks the end of the input. Returns the number of state machine pairs.

@@ -11,6 +11,19 @@ crate::tuning! {
         chunk_bytes: usize = 256 << 10, drawn 16..=16 << 10;
     }
 
+    /// Continuous backup.
+    pub const ARCHIVE: ArchiveTuning = "archive" {
+        /// A log that has outgrown its base gets a new one, but not before the base is this old. Otherwise a small,
+        /// busy store would upload little but bases.
+        base_interval_min: Duration = secs(15 * 60), drawn secs(1)..=secs(4);
+        /// After this time, any change causes a new base, so that the retention can delete the old one.
+        base_interval_max: Duration = secs(24 * 60 * 60), drawn secs(2)..=secs(8);
+        /// A node keeps at most this many marks: an hour of them, before it halves their resolution.
+        marks_max: usize = 36_000, drawn 4..=64;
+        /// Entries that change nothing are archived once there are this many, so that the log can be purged.
+        unmarked_entries_max: u64 = 10_000, drawn 1..=8;
+    }
+
     /// The WAL writer.
     pub const WAL: WalTuning = "wal" {
         /// Zeros are written ahead of the batches, a segment divided by this at a time. The first sync of preallocated

@@ -75,6 +75,10 @@ impl StateMachine for VersionedMachine {
     fn layout(&self) -> Layout {
         self.machine.layout()
     }
+
+    fn archive_revisions(&self) -> Option<&'static dyn quorate_core::Revisions> {
+        self.machine.archive_revisions()
+    }
 }
 
 /// The state machine on the copy of a member's disk. It is not checked, but it may lead until it is rejected, and so be
@@ -106,6 +110,10 @@ impl StateMachine for CopiedMachine {
 
     fn layout(&self) -> Layout {
         self.machine.layout()
+    }
+
+    fn archive_revisions(&self) -> Option<&'static dyn quorate_core::Revisions> {
+        self.machine.archive_revisions()
     }
 }
 
@@ -223,6 +231,10 @@ impl StateMachine for ObservedMachine {
 
     fn layout(&self) -> Layout {
         self.machine.layout()
+    }
+
+    fn archive_revisions(&self) -> Option<&'static dyn quorate_core::Revisions> {
+        self.machine.archive_revisions()
     }
 }
 

@@ -86,6 +86,10 @@ impl StateMachine for JournalBesideStore {
     fn layout(&self) -> Layout {
         Kv.layout()
     }
+
+    fn archive_revisions(&self) -> Option<&'static dyn quorate_core::Revisions> {
+        Kv.archive_revisions()
+    }
 }
 
 /// The journal as the state machine of a node.

@@ -47,6 +47,10 @@ impl StateMachine for CountingKv {
     fn layout(&self) -> quorate::Layout {
         self.kv.layout()
     }
+
+    fn archive_revisions(&self) -> Option<&'static dyn quorate_core::Revisions> {
+        self.kv.archive_revisions()
+    }
 }
 
 impl CountingKv {

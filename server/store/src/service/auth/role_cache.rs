@@ -71,6 +71,10 @@ impl StateMachine for CachingKv {
     fn layout(&self) -> Layout {
         Kv.layout()
     }
+
+    fn archive_revisions(&self) -> Option<&'static dyn quorate_core::Revisions> {
+        Kv.archive_revisions()
+    }
 }
 
 #[cfg(test)]
