@@ -126,7 +126,7 @@ pub use self::txn::replay::{DroppedResponse, replay_txn};
 pub use self::txn::{WRITE_RESPONSE_BYTES_MAX, read_short_txn, read_short_txn_within, read_txn, read_txn_within};
 pub use self::version::{
     V0_DOCUMENTS, V1_HISTORY, V2_QUOTAS, V3_AUTH, V4_WORK_BUDGET, V5_ONE_PUT_ENCODING, V6_ETCD_MIGRATION,
-    V7_COMPACTION_PACE,
+    V7_COMPACTION_PACE, V8_ARCHIVE_RESTORE,
 };
 
 #[doc(hidden)]

@@ -21,3 +21,5 @@ pub const V6_ETCD_MIGRATION: u32 = 6;
 /// values that a large compacted revision replaced, scales the work budget of transactions with many operations, and
 /// lets a watch start at the revision to which a restore has jumped.
 pub const V7_COMPACTION_PACE: u32 = 7;
+/// Machine version 8 lets a restore from an archive jump past the revisions of all earlier clusters.
+pub const V8_ARCHIVE_RESTORE: u32 = 8;

@@ -11,18 +11,18 @@ mod apply;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{Context, Layout, StateMachine, StateMut, StateRef};
+use quorate_core::{Context, Layout, RevisionSkip, Revisions, StateMachine, StateMut, StateRef};
 
 use crate::command::legacy;
 use crate::lease::expiry;
 use crate::mvcc::compaction::{self, CommandSize, Trigger};
 use crate::mvcc::retention::limit_history;
-use crate::mvcc::state::{HISTORY_STATE, HistoryState};
+use crate::mvcc::state::{self, HISTORY_STATE, HistoryState};
 use crate::mvcc::{layout, sweep};
 use crate::rows::{REVISION, RevisionCounter, revision};
 use crate::txn::budget::work_max_for;
 use crate::{
-    IdempotentCommand, KvCommand, KvResponse, V1_HISTORY, V3_AUTH, V4_WORK_BUDGET, V7_COMPACTION_PACE, auth,
+    IdempotentCommand, KvCommand, KvResponse, V1_HISTORY, V3_AUTH, V4_WORK_BUDGET, V8_ARCHIVE_RESTORE, auth,
     idempotency,
 };
 
@@ -55,12 +55,16 @@ impl StateMachine for Kv {
     }
 
     fn version(&self) -> u32 {
-        V7_COMPACTION_PACE
+        V8_ARCHIVE_RESTORE
     }
 
     fn layout(&self) -> Layout {
         // The rows that every request reads, or every batch of commands.
         layout::layout().caching(&[REVISION, HISTORY_STATE, auth::AUTH_STATUS, expiry::NEXT])
+    }
+
+    fn archive_revisions(&self) -> Option<&'static dyn Revisions> {
+        Some(&Kv)
     }
 
     fn next_deadline(&self, context: &Context, state: &dyn StateRef) -> Option<Duration> {
@@ -79,6 +83,16 @@ impl StateMachine for Kv {
             sweep::step(state, step);
         }
         expiry::expire(state, context, step);
+    }
+}
+
+impl Revisions for Kv {
+    fn current(&self, state: &dyn StateRef) -> u64 {
+        revision(state)
+    }
+
+    fn skip_past(&self, state: &dyn StateRef, used: u64) -> RevisionSkip {
+        state::skip_past(state, used)
     }
 }
 

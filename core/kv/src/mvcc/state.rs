@@ -4,6 +4,7 @@
 //! 'm' "cluster"     the cluster's id, u64; or, from machine version 6 on, 0 u64 | 1 u8: see `bind_to_next_cluster`
 //! 'm' "complete"    a revision that lacks no event although the history starts there, u64; from machine version 7 on
 //! 'm' "early"       the revision of a compaction at 0 or 1, which removes nothing, u8
+//! 'm' "used"        the highest revision of any earlier cluster, u64; between a restore from an archive and `claim`
 //! 'm' "compacted"   the compacted revision, u64 | the first revision that may still have rows, u64 |
 //!                   RetentionDue, 3 x u64 | the Quota, if there is one
 //! ```
@@ -11,16 +12,17 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use quorate_core::{StateMut, StateRef, probe};
+use quorate_core::{RevisionSkip, StateMut, StateRef, probe};
 
 use crate::members::MemberRegistry;
 use crate::quota::Quota;
-use crate::rows::{RevisionCounter, nanos, revision};
-use crate::{KvError, KvResult, V7_COMPACTION_PACE};
+use crate::rows::{REVISION, RevisionCounter, nanos, revision};
+use crate::{KvError, KvResult, V7_COMPACTION_PACE, V8_ARCHIVE_RESTORE};
 
 pub(crate) const HISTORY_STATE: &[u8] = b"mcompacted";
 const COMPLETE: &[u8] = b"mcomplete";
 const EARLY: &[u8] = b"mearly";
+const USED: &[u8] = b"mused";
 const CLUSTER: &[u8] = b"mcluster";
 const NEXT_CLUSTER: &[u8] = &[0, 0, 0, 0, 0, 0, 0, 0, 1];
 
@@ -76,10 +78,12 @@ impl HistoryState {
     pub(crate) fn claim(mut self, state: &mut dyn StateMut, version: u32, id: u64, is_restored: bool) {
         let stored = state.get(CLUSTER);
         let before = stored.clone().and_then(|mut stored| stored.try_get_u64_le().ok());
-        if before.map_or(is_restored, |before| before != id) && stored.as_deref() != Some(NEXT_CLUSTER) {
+        let is_foreign = before.map_or(is_restored, |before| before != id) && stored.as_deref() != Some(NEXT_CLUSTER);
+        let used = if version >= V8_ARCHIVE_RESTORE && before != Some(id) { take_used(state) } else { None };
+        if is_foreign || used.is_some() {
             probe!("history: another cluster claims the store");
             let current = RevisionCounter::read(state).unwrap_or_default();
-            let revision = current.revision + SKIPPED_BY_NEW_CLUSTER;
+            let revision = current.revision.max(used.unwrap_or(0)) + SKIPPED_BY_NEW_CLUSTER;
             RevisionCounter { revision, ..current }.write(state);
             self.compacted = revision;
             if version >= V7_COMPACTION_PACE {
@@ -107,6 +111,27 @@ impl HistoryState {
             }
         }
     }
+}
+
+/// Makes the revisions of the next cluster start far above `used`. A history stays readable until that cluster
+/// [claims](HistoryState::claim) it; a store without one jumps at once.
+pub(crate) fn skip_past(state: &dyn StateRef, used: u64) -> RevisionSkip {
+    let current = RevisionCounter::read(state).unwrap_or_default();
+    let used = used.max(current.revision);
+    let first_revision = used + SKIPPED_BY_NEW_CLUSTER;
+    let row = if keeps_history(state) {
+        (Bytes::from_static(USED), Bytes::copy_from_slice(&used.to_le_bytes()))
+    } else {
+        (Bytes::from_static(REVISION), RevisionCounter { revision: first_revision, ..current }.encode())
+    };
+    RevisionSkip { first_revision, rows: vec![row] }
+}
+
+/// Removes and returns what [`skip_past`] has recorded.
+fn take_used(state: &mut dyn StateMut) -> Option<u64> {
+    let mut row = state.get(USED)?;
+    state.delete(USED);
+    row.try_get_u64_le().ok()
 }
 
 /// The last compaction revision as etcd reports it: -1 if the history is complete and was never compacted.
