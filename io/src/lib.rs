@@ -84,6 +84,7 @@
 //! # Cargo features
 //!
 //! `tls`, a default feature, enables [`NodeConfig::peer_tls`]. Without it, a node with that setting does not start.
+//! `backup` enables [continuous backup](archive) in the same way. It is not a default feature.
 
 // There are three seams: tasks, time and randomness (`runtime`), files (`quorate_core::disk::Disk`) and byte streams
 // between peers (`platform::net::Net`). The `runtime` and `tokio` modules bind them for production; the simulator has
@@ -134,9 +135,9 @@ pub use quorate_core::{
 
 pub use node::inspect::{Inspection, inspect};
 pub use node::{
-    Applied, ClusterStatus, DefragmentError, DiskLatency, Fence, Health, InitialState, Leadership, LeadershipWatch,
-    MemberError, Metrics, MissingPeer, NewMember, Node, NodeConfig, PeerMetrics, RestoreError, Restored, ScrubProgress,
-    StartError, StopError, Storage, exit_code, restore, restore_with_layout,
+    Applied, BackupConfig, BackupStatus, ClusterStatus, DefragmentError, DiskLatency, Fence, Health, InitialState,
+    Leadership, LeadershipWatch, MemberError, Metrics, MissingPeer, NewMember, Node, NodeConfig, PeerMetrics,
+    RestoreError, Restored, ScrubProgress, StartError, StopError, Storage, exit_code, restore, restore_with_layout,
 };
 pub use platform::security::{PeerMode, PeerToken, TlsFiles};
 pub use raft::config::CompactionConfig;
@@ -153,13 +154,13 @@ pub use transport::TransportConfig;
 #[doc(hidden)]
 #[allow(missing_docs, reason = "each item is documented at its definition")]
 pub mod inside {
-    pub use crate::archive::bucket::{Bucket, ListedObject, ListingPage, ObjectBody};
     pub use crate::disk::jobs::{Jobs, JobsStopped};
     pub use crate::node::inspect::{discard_data_on, has_data, has_data_on, inspect_on, is_node_file};
     pub use crate::node::{
         BackupPieces, FanoutError, InitialCopy, InitialData, SlowForwarded, Stopwatch, UnrepairedValue, WriteTimes,
         check_peer_security, read_bootstrap, read_pieces, restore_copy_on, restore_on,
     };
+    pub use crate::platform::bucket::{Bucket, ListedObject, ListingPage, ObjectBody};
     pub use crate::platform::{DynDisk, DynNet, DynPlatform, DynWake, Moment, Platform, RowMeter, Runtime, Spawner};
     pub use crate::sync::lock;
     pub use crate::sync::timings::Histogram;

@@ -212,6 +212,12 @@ pub struct MemberAnnouncement {
     /// For how long it repeatedly gets no CPU time, in microseconds.
     #[prost(uint64, tag = "49")]
     pub recurring_pause_us: u64,
+    /// The index of the next entry that the archive needs.
+    #[prost(uint64, optional, tag = "50")]
+    pub archive_next_upload: Option<u64>,
+    /// The archive can restore every change up to this index.
+    #[prost(uint64, optional, tag = "51")]
+    pub archived: Option<u64>,
 }
 
 /// The [`Digest`](crate::Digest) of a replica at one entry.

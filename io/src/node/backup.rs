@@ -19,33 +19,28 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use quorate_core::bootstrap::{BootstrapError, BootstrapRecord, FILE_NAME, RESTORED_FILE_NAME, RestoredCopy};
 use quorate_core::disk::{Disk, File, OpenMode, replace_file};
-use quorate_core::snapshot::{BackupVerifier, Manifest, SnapshotError};
-use quorate_core::wire::Reason;
+use quorate_core::snapshot::{BackupVerifier, SnapshotError};
 use quorate_core::{ClusterId, Layout, LogId, NodeId};
 
 use crate::disk::jobs::Jobs;
 use crate::node::context::run_io;
+use crate::node::disk::durable_state;
 use crate::node::import::{ImportError, import_backup};
 use crate::node::initial_data::RESTORED_BACKUP;
 use crate::node::start::directory::{RESTORE_MARKER, fresh_identity, lock_dir, open_reserve, store_directory};
-use crate::node::{Node, NodeConfig, StartError, Storage, exit_code};
-use crate::platform::{AsyncRuntime, DynDisk, DynLock, Instant, Moment, OrderedWatch, Platform, Runtime, Watch};
+use crate::node::{BackupStatus, Node, NodeConfig, StartError, Storage, exit_code};
+use crate::platform::{DynDisk, DynLock, OrderedWatch, Platform, Watch};
 use crate::raft::log_store::{self, LogDir};
 use crate::raft::state_machine::{BackgroundJob, BackgroundKind};
 use crate::request::{Consistency, ReadError};
 use crate::reserve::replace_file_reserved;
-use crate::snapshot::{ChunkReader, ReceivedSnapshot, SnapshotParts, SnapshotReceiver};
+use crate::snapshot::{ReceivedSnapshot, SnapshotParts, SnapshotReceiver};
 use crate::store::StoreError;
-use crate::tuning::node::DURABLE_WAIT;
-
-/// The interval between snapshot requests while the durable state is too old.
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 impl<P: Platform> Node<P> {
     /// A consistent backup: the concatenated results of [`SnapshotParts::next_bytes`]. Works on any node. While the
@@ -69,37 +64,26 @@ impl<P: Platform> Node<P> {
     /// As for a [read](Self::read); or the state does not become durable, for example because the disk is full.
     pub async fn backup(&self, consistency: Consistency) -> Result<SnapshotParts, ReadError> {
         let wanted = self.read(consistency).await?.applied();
-        self.durable_state(wanted).await.map(SnapshotParts::new)
+        durable_state(&self.inner.ctx, &self.inner.space, wanted).await.map(SnapshotParts::new)
+    }
+
+    /// The state of [continuous backup](crate::archive); `None` if this node has [none](NodeConfig::backup_to).
+    ///
+    /// ```
+    /// # fn example(node: quorate::Node) {
+    /// if let Some(backup) = node.backup_status() {
+    ///     println!("a disaster would lose the writes of the last {:?}", backup.lag);
+    /// }
+    /// # }
+    /// ```
+    pub fn backup_status(&self) -> Option<BackupStatus> {
+        self.inner.archiver.as_ref().map(|archiver| archiver.status())
     }
 
     /// Paces the reading of a backup within this node's budget for background work.
     #[doc(hidden)]
     pub fn backup_job(&self) -> BackgroundJob {
         self.inner.ctx.store.background_job(BackgroundKind::Backup)
-    }
-
-    /// Waits until the durable state includes the applied entry `wanted`.
-    pub(super) async fn durable_state(&self, wanted: Option<LogId>) -> Result<(Manifest, ChunkReader), ReadError> {
-        let mut snapshots = self.inner.ctx.consensus.snapshots();
-        let started = Moment::now();
-        loop {
-            let state = self.inner.ctx.store.durable_state();
-            if state.0.applied >= wanted {
-                return Ok(state);
-            }
-            let waited = started.elapsed();
-            if self.disk_full() && DURABLE_WAIT.disk_full_timeout.is_reached_by(waited) {
-                return Err(ReadError(Reason::DiskFull(self.inner.ctx.display_name(self.node_id()))));
-            }
-            if DURABLE_WAIT.timeout.is_reached_by(waited) {
-                return Err(ReadError(Reason::Timeout));
-            }
-            self.inner.ctx.consensus.trigger_snapshot().await.map_err(|_| ReadError(Reason::Stopping))?;
-            let built = snapshots.wait_for(wanted.map(|id| id.index));
-            if let Ok(Err(_)) = Runtime::timeout(RETRY_INTERVAL, built).await {
-                return Err(ReadError(Reason::Stopping));
-            }
-        }
     }
 }
 
@@ -166,7 +150,8 @@ pub async fn restore_on(
     backup: impl Stream<Item = io::Result<Bytes>>,
 ) -> Result<Restored, RestoreError> {
     let config = &config.clone().with_defaults()?;
-    in_empty_dir(disk, config, async |dir, jobs| restore_into(disk, config, layout, dir, jobs, backup).await).await
+    in_empty_dir(disk, config, |dir, jobs| async move { restore_into(disk, config, layout, dir, &jobs, backup).await })
+        .await
 }
 
 /// Restores a backup on one of the nodes of `config`'s initial cluster. Once all of them have a backup with this `id`
@@ -185,9 +170,9 @@ pub async fn restore_copy_on(
         return Err(StartError::from(BootstrapError::NotListed(config.name.clone())).into());
     }
     let record = RestoredCopy::new(id, &config.initial_cluster).to_file();
-    in_empty_dir(disk, config, async |dir, jobs| {
-        write_backup(dir, jobs, backup).await?;
-        Ok(run_io(jobs, &dir.join(RESTORED_FILE_NAME), move |disk, path| replace_file(disk, path, &record)).await?)
+    in_empty_dir(disk, config, |dir, jobs| async move {
+        write_backup(dir, &jobs, backup).await?;
+        Ok(run_io(&jobs, &dir.join(RESTORED_FILE_NAME), move |disk, path| replace_file(disk, path, &record)).await?)
     })
     .await
 }
@@ -217,24 +202,28 @@ async fn write_backup(
 }
 
 /// Runs `fill` in the locked data directory, under the marker.
-async fn in_empty_dir<T>(
+pub(crate) async fn in_empty_dir<'a, T, E: From<RestoreError>, F: Future<Output = Result<T, E>>>(
     disk: &DynDisk,
-    config: &NodeConfig,
-    fill: impl AsyncFnOnce(&Path, &Jobs) -> Result<T, RestoreError>,
-) -> Result<T, RestoreError> {
+    config: &'a NodeConfig,
+    fill: impl FnOnce(&'a Path, Jobs) -> F,
+) -> Result<T, E> {
+    let failed = |error: StartError| E::from(error.into());
     let Storage::Dir(dir) = &config.storage else {
-        return Err(StartError::Config("a backup is restored into a data directory, not into memory".to_owned()).into());
+        return Err(failed(StartError::Config(
+            "a backup is restored into a data directory, not into memory".to_owned(),
+        )));
     };
-    config.check_reserve()?;
+    config.check_reserve().map_err(failed)?;
     let jobs = Jobs::start(disk, "store");
-    let guard = DirLockGuard { lock: Some(lock_dir(&jobs, dir).await?), jobs: jobs.clone() };
+    let guard = DirLockGuard { lock: Some(lock_dir(&jobs, dir).await.map_err(failed)?), jobs: jobs.clone() };
     let restored = async {
-        if !run_io(&jobs, dir, prepare_dir).await? {
-            return Err(RestoreError::NotEmpty(dir.to_owned()));
+        if !run_io(&jobs, dir, prepare_dir).await.map_err(failed)? {
+            return Err(RestoreError::NotEmpty(dir.to_owned()).into());
         }
-        let restored = fill(dir, &jobs).await?;
-        run_io(&jobs, dir, |disk, dir| disk.remove(&dir.join(RESTORE_MARKER)).and_then(|()| disk.sync_dir(dir)))
-            .await?;
+        let restored = fill(dir, jobs.clone()).await?;
+        let unmark =
+            |disk: &DynDisk, dir: &Path| disk.remove(&dir.join(RESTORE_MARKER)).and_then(|()| disk.sync_dir(dir));
+        run_io(&jobs, dir, unmark).await.map_err(failed)?;
         Ok(restored)
     };
     let restored = restored.await;
@@ -256,7 +245,7 @@ impl Drop for DirLockGuard {
     }
 }
 
-async fn restore_into(
+pub(crate) async fn restore_into(
     disk: &DynDisk,
     config: &NodeConfig,
     layout: Option<Layout>,

@@ -9,6 +9,7 @@ use quorate_core::bootstrap::{DEFAULT_TOKEN, InitialCluster};
 use quorate_core::config::Timing;
 
 use super::StartError;
+use super::backup_config::BackupConfig;
 use super::initial_data::InitialData;
 use super::on_tokio::BoundListener;
 use crate::platform::security::{PeerMode, PeerToken, TlsFiles};
@@ -158,6 +159,8 @@ pub struct NodeConfig {
     /// The rate at which the scrubber reads the log and the store from the disk, to find corruption before a request
     /// does. It yields to writes, and begins at most one pass per hour. Default 2 MiB; 0 disables it.
     pub scrub_bytes_per_second: u64,
+    /// [Continuous backup](crate::archive). Default `None`.
+    pub backup: Option<BackupConfig>,
     /// Snapshots and purging.
     pub compaction: CompactionConfig,
     /// Connections to peers.
@@ -215,6 +218,7 @@ impl NodeConfig {
             log: LogConfig::default(),
             store: StoreConfig::default(),
             scrub_bytes_per_second: 2 << 20,
+            backup: None,
             compaction: CompactionConfig::default(),
             transport: TransportConfig::default(),
             feature_level: FEATURE_LEVEL,
@@ -285,6 +289,12 @@ impl NodeConfig {
     #[must_use]
     pub fn peer_mode(self, mode: PeerMode) -> Self {
         Self { peer_mode: mode, ..self }
+    }
+
+    /// Enables [continuous backup](crate::archive), which needs the Cargo feature `backup`.
+    #[must_use]
+    pub fn backup_to(self, backup: BackupConfig) -> Self {
+        Self { backup: Some(backup), ..self }
     }
 
     /// Fills in the defaults that depend on other settings.

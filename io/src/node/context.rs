@@ -46,6 +46,16 @@ pub(crate) struct NodeContext {
     /// See [`round_trip`](Self::round_trip). In microseconds.
     pub(crate) round_trip_us: AtomicU64,
     pub(crate) pauses: PauseMeter,
+    pub(crate) archive_position: Mutex<ArchivePosition>,
+}
+
+/// How far continuous backup is. The leader's archiver sets it, and followers copy it from the leader's pings.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ArchivePosition {
+    /// The index of the next entry that the archive needs.
+    pub(crate) next_upload: Option<u64>,
+    /// The archive can restore every change up to this index.
+    pub(crate) archived: Option<u64>,
 }
 
 /// A node's handles to its data directory, besides the log and the store. Empty in memory mode.

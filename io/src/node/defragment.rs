@@ -1,6 +1,7 @@
 //! Defragmentation: returns disk space to the file system on an operator's request.
 
 use crate::node::Node;
+use crate::node::disk::durable_state;
 use crate::platform::Platform;
 use crate::request::{Consistency, ReadError};
 
@@ -37,7 +38,7 @@ impl<P: Platform> Node<P> {
     /// See [`DefragmentError`].
     pub async fn defragment(&self) -> Result<(), DefragmentError> {
         let applied = self.read(Consistency::Stale).await?.applied();
-        self.durable_state(applied).await?;
+        durable_state(&self.inner.ctx, &self.inner.space, applied).await?;
         self.inner.ctx.store.defragment().await.map_err(|error| {
             if error.is_full() { DefragmentError::NoSpace } else { DefragmentError::Failed(error.cause()) }
         })

@@ -35,6 +35,14 @@ pub(crate) async fn import_backup(
     backup: impl Stream<Item = io::Result<Bytes>>,
     stage: impl Fn(Manifest) -> SnapshotReceiver,
 ) -> Result<(ReceivedSnapshot, u64), ImportError> {
+    receive_backup(backup, |manifest| stage(restored_manifest(&manifest, record))).await
+}
+
+/// As [`import_backup`], but with the backup's own manifest.
+pub(crate) async fn receive_backup(
+    backup: impl Stream<Item = io::Result<Bytes>>,
+    stage: impl Fn(Manifest) -> SnapshotReceiver,
+) -> Result<(ReceivedSnapshot, u64), ImportError> {
     let mut backup = pin!(backup);
     let mut reader = PartReader::default();
     let mut receiver = None;
@@ -44,7 +52,7 @@ pub(crate) async fn import_backup(
         reader.push(&bytes.map_err(ImportError::Read)?);
         while let Some(part) = reader.next_part().map_err(ImportError::Corrupt)? {
             match (part, receiver.take()) {
-                (Part::Manifest(manifest), _) => receiver = Some(stage(restored_manifest(&manifest, record))),
+                (Part::Manifest(manifest), _) => receiver = Some(stage(manifest)),
                 (Part::Chunk(chunk), Some(mut active)) => {
                     pairs += active.write_chunk(chunk).await?;
                     receiver = Some(active);

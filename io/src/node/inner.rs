@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use quorate_core::bootstrap::Announcement;
 
+use super::archiver::Archiver;
 use super::cluster::ClusterFormation;
 use super::context::NodeContext;
 use super::disk::{LogCompactor, Scrubber, SpaceTracker};
@@ -44,6 +45,8 @@ pub(crate) struct NodeInner {
     /// The host application's queries to all members.
     pub(crate) fanout: Fanout,
     pub(crate) scrubber: Scrubber,
+    /// Continuous backup, if it is configured.
+    pub(crate) archiver: Option<Arc<Archiver>>,
 }
 
 impl NodeInner {
@@ -86,6 +89,7 @@ impl NodeInner {
         });
         let fanout = Fanout::new(&ctx);
         let scrubber = Scrubber::new(&ctx);
+        let archiver = Archiver::new(&ctx, &space, &leaders, &reads);
         Self {
             ctx,
             life,
@@ -100,6 +104,7 @@ impl NodeInner {
             members,
             fanout,
             scrubber,
+            archiver,
         }
     }
 }

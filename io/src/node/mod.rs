@@ -16,7 +16,9 @@
 //!
 //! [`inner`] lists a node's components, and [`tasks`] its background tasks.
 
+mod archiver;
 mod backup;
+mod backup_config;
 mod cluster;
 mod config;
 mod context;
@@ -58,7 +60,10 @@ use bytes::Bytes;
 use quorate_core::wire::FanoutQuery;
 use quorate_core::{ClusterId, NodeId, StateMachine};
 
+pub use archiver::BackupStatus;
 pub use backup::{RestoreError, Restored, restore_copy_on, restore_on};
+pub(crate) use backup::{in_empty_dir, restore_into};
+pub use backup_config::BackupConfig;
 #[doc(hidden)]
 pub use cluster::bootstrap::read_bootstrap;
 pub use config::{InitialState, NodeConfig, Storage};
@@ -66,12 +71,13 @@ pub use defragment::DefragmentError;
 pub use disk::ScrubProgress;
 pub use error::{StartError, StopError, exit_code};
 pub use fanout::FanoutError;
+pub(crate) use import::{ImportError, receive_backup};
 pub(crate) use initial_data::RESTORED_BACKUP;
 pub use initial_data::{BackupPieces, InitialCopy, InitialData, read_pieces};
 pub use leadership::Fence;
 pub use members::{MemberError, NewMember};
 pub use metrics::{Metrics, PeerMetrics};
-pub(crate) use on_tokio::RealDisk;
+pub(crate) use on_tokio::{Keys, RealDisk, open_bucket, read_text};
 pub use on_tokio::{check_peer_security, restore, restore_with_layout};
 pub use reads::Applied;
 pub use repair::UnrepairedValue;

@@ -11,7 +11,7 @@ use quorate_core::{Layout, StateMachine};
 use super::backup::restore_on;
 use super::{Node, NodeConfig, RestoreError, Restored, StartError};
 use crate::platform::DynDisk;
-pub(crate) use crate::tokio::{BoundListener, RealDisk, TokioPlatform};
+pub(crate) use crate::tokio::{BoundListener, Keys, RealDisk, TokioPlatform, open_bucket, read_text};
 use crate::tokio::{Protection, warn_if_accessible};
 
 impl Node {

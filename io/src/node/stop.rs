@@ -4,6 +4,7 @@
 //! |---|---|
 //! | writes in flight drain | `STOP.drain_timeout` |
 //! | a leader transfers leadership | `LEADERSHIP.transfer_timeout` for the permit, and again for the transfer |
+//! | a node that still leads archives its last writes | `ARCHIVER.flush_timeout` |
 //! | a node that a peer has rejected sends its last ping | `STOP.step_timeout` |
 //! | tasks and connections end | |
 //! | consensus stops, then the log, then the store | `STOP.step_timeout` each |
@@ -103,6 +104,9 @@ impl NodeInner {
         if failed.is_none() {
             writes.drain().await;
             leaders.resign(|_, _, _| true).await;
+            if let Some(archiver) = &self.archiver {
+                archiver.flush().await;
+            }
         }
         let timeout = STOP.step_timeout.get();
         // A peer may also have rejected this node during the drain.

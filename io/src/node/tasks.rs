@@ -36,6 +36,9 @@ impl NodeInner {
         self.run(|node| async move {
             join(node.watch_storage(), node.repair_values()).await;
         });
+        if let Some(archiver) = self.archiver.clone() {
+            self.life.spawn(async move { archiver.run().await });
+        }
     }
 
     /// Runs a task until it ends or the node shuts down.

@@ -2,10 +2,12 @@
 
 use std::fmt::Debug;
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, TryStreamExt, stream};
 
 /// The content of an object, in pieces of any size.
 pub type ObjectBody = BoxStream<'static, io::Result<Bytes>>;
@@ -46,4 +48,25 @@ pub trait Bucket: Debug + Send + Sync + 'static {
 
     /// Deletes an object, if it exists.
     fn delete(&self, name: &str) -> BoxFuture<'static, io::Result<()>>;
+}
+
+/// All pages of a [listing](Bucket::list).
+pub(crate) fn list_all(
+    bucket: Arc<dyn Bucket>,
+    prefix: String,
+    after: String,
+) -> BoxStream<'static, io::Result<ListedObject>> {
+    let pages = stream::try_unfold(Some(after), move |after| {
+        let listing = after.map(|after| (bucket.list(&prefix, &after), after));
+        async move {
+            let Some((listing, after)) = listing else { return Ok(None) };
+            let ListingPage { objects, is_truncated } = listing.await?;
+            let next = objects.last().filter(|_| is_truncated).map(|last| last.name.clone());
+            if next.as_ref().is_some_and(|next| *next <= after) {
+                return Err(io::Error::other("the bucket does not list its objects in order"));
+            }
+            Ok(Some((stream::iter(objects).map(Ok), next)))
+        }
+    });
+    pages.try_flatten().boxed()
 }

@@ -3,6 +3,7 @@
 //! A [`Platform`] is erased when a node starts. All other code uses [`DynPlatform`] and [`Runtime`], and is compiled
 //! once for production, the tests and the simulator.
 
+pub(crate) mod bucket;
 mod dyn_disk;
 mod dyn_net;
 pub(crate) mod net;

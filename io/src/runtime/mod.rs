@@ -18,13 +18,14 @@ use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
 use std::task::Poll;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use openraft_rt::mpsc::{Mpsc, MpscReceiver, TryRecvError};
 use openraft_rt::{AsyncRuntime, Instant, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
+use quorate_core::archive::Timestamp;
 use rand::Rng;
 use sync_wrapper::SyncFuture;
 
@@ -53,6 +54,12 @@ pub trait Executor: Sync {
 
     /// The time on the current task's clock.
     fn now(&self) -> Moment;
+
+    /// The time on the current task's wall clock. By default that is its only clock, started in 2027.
+    fn wall_time(&self) -> Timestamp {
+        const START_MS: u64 = 1_798_761_600_000;
+        Timestamp::from_unix_millis(START_MS.saturating_add_signed(self.now().as_nanos() / 1_000_000))
+    }
 
     /// Waits for `duration`.
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()>;
@@ -113,6 +120,11 @@ impl Runtime {
             Some(_) => yield_to_ready_tasks().await,
             None => tokio::task::yield_now().await,
         }
+    }
+
+    /// The wall-clock time. It can jump, so it only labels things for people.
+    pub fn wall_time() -> Timestamp {
+        executor().map_or_else(|| SystemTime::now().into(), |executor| executor.wall_time())
     }
 
     pub(crate) fn row_meter() -> Option<RowMeter> {

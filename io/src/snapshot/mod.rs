@@ -2,6 +2,7 @@
 
 pub(crate) mod transfer;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::{fmt, io};
 
@@ -92,11 +93,18 @@ pub struct ChunkReader {
     /// What is unreadable for a peer is also unreadable for this node.
     hooks: ReadHooks,
     writer: ChunkWriter,
+    /// See [`replace_rows`](Self::replace_rows). Those that are not written yet.
+    replaced: BTreeMap<Bytes, Bytes>,
 }
 
 impl ChunkReader {
     pub(crate) fn new(base: BaseView, hooks: ReadHooks) -> Self {
-        Self { pairs: BaseScan::new(base, None), hooks, writer: ChunkWriter::default() }
+        Self { pairs: BaseScan::new(base, None), hooks, writer: ChunkWriter::default(), replaced: BTreeMap::new() }
+    }
+
+    /// Adds rows, by their stored keys, or replaces those of the view. Call it before the first chunk.
+    pub(crate) fn replace_rows(&mut self, rows: BTreeMap<Bytes, Bytes>) {
+        self.replaced = rows;
     }
 
     pub(crate) fn base(&self) -> &BaseView {
@@ -117,10 +125,16 @@ impl ChunkReader {
     /// transfer must be aborted.
     pub fn next_chunk(&mut self) -> io::Result<Option<Bytes>> {
         // The writer starts out full while a large value continues.
-        while !self.writer.is_full()
-            && let Some((key, value)) =
-                self.pairs.next_pair(&self.hooks).inspect_err(|error| self.hooks.record_error(error))?
-        {
+        while !self.writer.is_full() {
+            let pair = self.pairs.next_pair(&self.hooks).inspect_err(|error| self.hooks.record_error(error))?;
+            while let Some(row) = self.replaced.first_entry()
+                && pair.as_ref().is_none_or(|(key, _)| row.key() < key)
+            {
+                let (key, value) = row.remove_entry();
+                self.writer.push(&key, &value).map_err(StoreError::from)?;
+            }
+            let Some((key, value)) = pair else { break };
+            let value = self.replaced.remove(&key).unwrap_or(value);
             self.writer.push(&key, &value).map_err(StoreError::from)?;
         }
         Ok(self.writer.finish_chunk())

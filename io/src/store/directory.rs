@@ -181,3 +181,8 @@ pub(super) fn remove_if_exists(disk: &DynDisk, path: &Path) -> Result<()> {
         _ => Ok(()),
     }
 }
+
+/// Whether a store creates files of this name.
+pub(crate) fn is_store_file(name: &str) -> bool {
+    name.starts_with(CURRENT) || generation_of(name).is_some() || FileId::parse(name).is_some()
+}

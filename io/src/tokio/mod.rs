@@ -5,6 +5,8 @@
     reason = "this is the one place that touches the real world; see clippy.toml"
 )]
 
+#[path = "bucket/without_backup.rs"]
+mod bucket;
 mod consensus_thread;
 mod disk;
 mod net;
@@ -26,6 +28,7 @@ use ::tokio::runtime::Handle;
 use self::consensus_thread::ConsensusThread;
 use crate::platform::{Platform, Spawner};
 
+pub(crate) use bucket::{Keys, open_bucket};
 pub(crate) use disk::warn_if_accessible;
 pub use disk::{RealDisk, RealFile};
 pub(crate) use net::BoundListener;
@@ -65,4 +68,10 @@ impl Platform for TokioPlatform {
     fn net(&self) -> &TcpNet {
         &self.net
     }
+}
+
+/// Reads a small text file, which may be a pipe.
+pub(crate) fn read_text(path: &std::path::Path) -> io::Result<String> {
+    const BYTES_MAX: u64 = 1 << 20;
+    io::read_to_string(io::Read::take(std::fs::File::open(path)?, BYTES_MAX))
 }

@@ -13,6 +13,20 @@ quorate_core::tuning! {
         disk_full_timeout: Duration = secs(5), drawn ms(0)..=secs(1);
     }
 
+    /// Continuous backup. `quorate_core::tuning::ARCHIVE` has the thresholds of its decisions.
+    pub(crate) const ARCHIVER: ArchiverTuning = "archiver" {
+        /// The log is uploaded before its interval has passed once this much is waiting.
+        object_bytes: usize = 7 << 20, drawn 256..=8 << 10;
+        /// The entries that are read and compressed in one step.
+        block_bytes: usize = 256 << 10, drawn 64..=1 << 10;
+        /// How long the upload of a base may take, besides the time for its size.
+        base_timeout: Duration = secs(10 * 60), drawn secs(2)..=secs(4);
+        /// How often the leader lists its timeline again.
+        listing_interval: Duration = secs(60 * 60), drawn secs(4)..=secs(10);
+        /// How long a stopping leader waits for its last upload.
+        flush_timeout: Duration = secs(2), drawn ms(200)..=secs(1);
+    }
+
     /// Bootstrap, admission and rejoining.
     pub(crate) const FORMATION: FormationTuning = "formation" {
         /// The timeout for a ping to an initial member.

@@ -14,6 +14,7 @@ use crate::node::context::NodeContext;
 use crate::platform::{AsyncRuntime, Moment, Runtime, WatchReceiver};
 use crate::raft::consensus::RaftStopped;
 use crate::raft::streams::AppendStreams;
+use crate::sync::lock;
 use crate::tuning::node::FOLLOWERS;
 
 /// How often the log is purged.
@@ -133,7 +134,8 @@ impl LogCompactor {
         }
         let purge_floor = purged.max(purgeable.must);
         let after_snapshot = sending.first_needed(purge_floor);
-        let needed = after_snapshot.into_iter().chain(streams.first_needed(purge_floor)).min();
+        let needed = after_snapshot.into_iter().chain(streams.first_needed(purge_floor));
+        let needed = needed.chain(self.needed_for_archive(purged).filter(|first| Some(*first) > purge_floor)).min();
         let Some(up_to) = purgeable.up_to(needed).filter(|up_to| Some(*up_to) > purged) else { return Ok(None) };
         probe!("compaction: a purge that consensus has not done is requested again", requested == Some(up_to));
         let overtaken = sending.record_purge(up_to);
@@ -153,6 +155,13 @@ impl LogCompactor {
             }
         }
         Ok(Some(up_to))
+    }
+
+    /// The first entry that is not archived. Every node keeps it, because any may become the leader. A node that has yet
+    /// to learn of it keeps what it has.
+    fn needed_for_archive(&self, purged: Option<u64>) -> Option<u64> {
+        self.ctx.config.backup.as_ref()?;
+        lock(&self.ctx.archive_position).next_upload.or(Some(purged.map_or(0, |last| last + 1)))
     }
 
     /// Removes and logs the slow followers that have recovered.

@@ -15,12 +15,13 @@ use quorate_core::{Digest, NodeId, probe};
 use tracing::Level;
 
 use super::cluster::ClusterFormation;
-use super::context::NodeContext;
+use super::context::{ArchivePosition, NodeContext};
 use super::leadership::LeaderState;
 use super::lifecycle::Lifecycle;
 use super::tracker::missing::call_reason;
 use super::tracker::{MissingPeer, PING_INTERVAL, PING_TIMEOUT, PeerTracker};
 use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
+use crate::sync::lock;
 use crate::transport::{CallError, PeerTarget};
 use crate::tuning::node::LEADERSHIP;
 
@@ -128,6 +129,7 @@ impl PeerProber {
     /// Records the result of a ping.
     fn record_ping(&self, id: NodeId, target: &PeerTarget, response: &Result<Response, CallError>) {
         let name = self.ctx.display_name(id);
+        let is_leader = self.ctx.consensus.soft_state().leader == Some(id);
         let mut peers = self.tracker.members();
         let peer = peers.entry(id).or_default();
         let event = match response {
@@ -160,6 +162,11 @@ impl PeerProber {
             let of_member = MemberAnnouncement::decode(bytes.clone()).unwrap_or_default();
             peer.record_announcement(&of_member);
             self.tracker.learn_chosen_term(of_member.chosen_term);
+            if is_leader && of_member.archive_next_upload.is_some() {
+                let position =
+                    ArchivePosition { next_upload: of_member.archive_next_upload, archived: of_member.archived };
+                *lock(&self.ctx.archive_position) = position;
+            }
             if let Some((at, differs)) = self.compare_digests(&announcement.digests) {
                 peer.diverged_at = differs.then_some(at);
             }

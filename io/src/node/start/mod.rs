@@ -124,6 +124,9 @@ async fn run_startup(
         return Err(StartError::Config(why));
     }
     config.check_reserve()?;
+    if let Some(backup) = &mut config.backup {
+        backup.open().map_err(|why| StartError::Config(format!("continuous backup: {why}")))?;
+    }
     if config.force_new_cluster && matches!(config.storage, Storage::Memory) {
         let why = "force a new cluster: a node in memory has no data after a restart; restore a backup instead";
         return Err(StartError::Config(why.to_owned()));
@@ -291,6 +294,7 @@ async fn assemble(
         server: Mutex::new(None),
         round_trip_us: AtomicU64::new(0),
         pauses: PauseMeter::default(),
+        archive_position: Mutex::default(),
     };
     let inner = NodeInner::new(ctx, announcement, streams, opened.local_writes, quiet.is_none() && !is_admitted);
     serve_copies(&inner.fanout, &inner.ctx.store);

@@ -166,7 +166,10 @@ impl PeerTracker {
     pub(crate) fn member_announcement(&self) -> MemberAnnouncement {
         let disk = self.own_disk();
         let chosen_term = lock(&self.chosen_term).0;
+        let archive = *lock(&self.ctx.archive_position);
         MemberAnnouncement {
+            archive_next_upload: archive.next_upload,
+            archived: archive.archived,
             sync_us: disk.map(|disk| micros(disk.sync)),
             sync_wait_us: disk.map_or(0, |disk| micros(disk.waiting)),
             is_disk_stalled: disk.is_some_and(|disk| disk.is_stalled),

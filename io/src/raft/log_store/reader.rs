@@ -10,18 +10,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::{OptionalSend, RaftLogReader};
 use openraft_rt::AsyncRuntime;
-use quorate_core::LogId;
 use quorate_core::disk::{Disk, File, OpenMode};
 use quorate_core::log::format::{segment_name, spare_name};
 use quorate_core::log::record::{self, Record};
 use quorate_core::log::writer::RecordLocation;
-use quorate_core::probe;
+use quorate_core::{Entry, LogId, probe};
 
 use super::worker::SegmentPin;
-use super::{LogStoreInner, entry_bytes};
+use super::{LogStore, LogStoreInner, LogStoreState, entry_bytes};
 use crate::disk::reread::read_checked;
 use crate::platform::{DynDisk, Runtime};
-use crate::raft::types::{Types, entry_to, raft, vote_to};
+use crate::raft::types::{Types, entry_from, entry_to, raft, vote_to};
 use crate::sync::lock;
 
 /// The errno values for too many open files, per process and per system.
@@ -42,6 +41,18 @@ type UncachedEntry = (LogId, RecordLocation, SegmentPin);
 impl LogReader {
     /// Reads `[start, end)`: at least one entry, and at most about `bytes_max` bytes of commands.
     async fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<raft::Entry>> {
+        // An unreadable log accepts no more writes.
+        self.read_reporting(start, end, bytes_max, |state, error| state.failed.set(error.into())).await
+    }
+
+    /// As [`read`](Self::read). Calls `unreadable` for an error of the disk.
+    async fn read_reporting(
+        &self,
+        start: u64,
+        end: u64,
+        bytes_max: usize,
+        unreadable: fn(&LogStoreState, &io::Error),
+    ) -> io::Result<Vec<raft::Entry>> {
         let mut retries = 0;
         loop {
             let (mut found, uncached) = self.find(start, end, bytes_max)?;
@@ -68,8 +79,7 @@ impl LogReader {
             let is_purged = state.purged.is_some_and(|purged| purged.index >= first);
             // A segment that was purged before it was opened is treated as a read after the purge.
             if error.kind() != io::ErrorKind::NotFound || !is_purged {
-                // An unreadable log accepts no more writes.
-                state.failed.set((&error).into());
+                unreadable(&state, &error);
                 return Err(error);
             }
         }
@@ -103,6 +113,19 @@ impl LogReader {
             }
         }
         Ok((found, uncached))
+    }
+}
+
+impl LogStore {
+    /// Reads applied entries from `first` up to `last`: at least one, and at most about `bytes_max` bytes. Consensus
+    /// does not need them, so an error does not fail the log.
+    pub(crate) async fn read_for_archive(&self, first: u64, last: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
+        let reader = LogReader { shared: self.shared.clone() };
+        let entries = reader.read_reporting(first, last + 1, bytes_max, |_, _| {}).await?;
+        if entries.first().is_none_or(|entry| entry.log_id.index != first) {
+            return Err(io::Error::new(io::ErrorKind::NotFound, format!("entry {first} has been purged")));
+        }
+        Ok(entries.iter().map(entry_from).collect())
     }
 }
 

@@ -60,6 +60,17 @@ impl LogStore {
         LogUsage { bytes: state.bytes, unflushed_bytes: state.unflushed_bytes, unapplied }
     }
 
+    /// The index of the first entry that is not purged.
+    pub(crate) fn first_kept(&self) -> u64 {
+        lock(&self.shared.state).purged.map_or(0, |purged| purged.index + 1)
+    }
+
+    /// The size of the entries from index `first` to `last`.
+    pub(crate) fn bytes_within(&self, first: u64, last: u64) -> usize {
+        let at = |index| LogId::new(0, index);
+        lock(&self.shared.state).between(first.checked_sub(1).map(at), Some(at(last))).bytes
+    }
+
     /// The entries that are committed but not applied.
     pub(crate) fn apply_backlog(&self, applied: Option<LogId>) -> LogSize {
         let state = lock(&self.shared.state);

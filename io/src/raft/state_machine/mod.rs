@@ -12,6 +12,7 @@ mod demand;
 mod install;
 mod open;
 mod repair;
+mod replay;
 mod rewrite;
 
 use std::collections::VecDeque;
