@@ -15,12 +15,14 @@
 //! # Ok::<(), quorate_server::ConfigError>(())
 //! ```
 
+mod archive_flags;
 mod audit_log;
 mod cli;
 mod client;
 mod compat;
 mod config;
 mod daemon;
+mod duration;
 mod escape;
 mod lines;
 pub mod logging;

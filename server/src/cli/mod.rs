@@ -10,10 +10,11 @@ pub(crate) mod run;
 
 use std::ffi::OsString;
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{CommandFactory, Parser, Subcommand};
 
+use self::commands::archive::{ListArchive, RestoreArchive};
 use self::commands::backup::{BackupFormat, BackupSource};
 use self::commands::backup_rotation::BackupJob;
 use self::commands::bench::Bench;
@@ -21,6 +22,7 @@ use self::commands::inspect::Inspect;
 use self::commands::ready::Ready;
 use self::commands::request::{AdminCmd, Request};
 use self::common::{ApiFlag, OutputFlag, OutputFormat, PASSWORD_VARIABLE};
+use crate::archive_flags::archive_url;
 use crate::client::Endpoints;
 use crate::config::flags::environment;
 use crate::config::flags::node::{DialectName, NodeArgs};
@@ -35,11 +37,19 @@ const TEXT: OutputFlag = OutputFlag { format: OutputFormat::Text };
 enum CliCommand {
     #[command(flatten)]
     Operation(AdminCmd),
-    /// Write a backup of a running cluster to a new file
-    #[command(after_help = "Examples:\n  quorate backup monday.backup\n  quorate backup - | zstd > monday.backup.zst")]
+    /// Write a backup of a running cluster to a new file, or list what an archive can restore
+    #[command(override_usage = "quorate backup [OPTIONS] <FILE>\n       quorate backup list [--output <FORMAT>] <URL>")]
+    #[command(after_help = "Examples:
+  quorate backup monday.backup
+  quorate backup - | zstd > monday.backup.zst
+  quorate backup list s3://backups/prod")]
     Backup {
         /// The file to create; - is standard output
         file: PathBuf,
+        /// After `list`: the archive that a cluster's --backup-to names
+        // Not a subcommand, because `quorate backup list` has always written a file of that name.
+        #[arg(conflicts_with_all = ["stale", "format", "keep"])]
+        url: Option<String>,
         /// Back up one node's local state, for a cluster without a quorum; the newest writes may be missing
         #[arg(long)]
         stale: bool,
@@ -61,11 +71,14 @@ enum CliCommand {
     /// Benchmark a running cluster
     #[command(after_help = "Examples:\n  quorate bench --clients 64 --reads 50\n  quorate bench --load put")]
     Bench(Bench),
-    /// Create a node's data directory from a backup or an etcd snapshot, for a new cluster. Takes
-    /// the same flags and variables as the node
-    #[command(after_help = "Examples:\n  quorate restore monday.backup --name n1 --data-dir /var/lib/quorate")]
+    /// Create a node's data directory from a backup, an etcd snapshot or an archive, for a new cluster. Takes the same
+    /// flags and variables as the node
+    #[command(after_help = "Examples:
+  quorate restore monday.backup --name n1 --data-dir /var/lib/quorate
+  quorate restore s3://backups/prod --identity key.txt --to-time '2027-01-01 09:30:00Z' --name n1
+  quorate restore s3://backups/prod --identity key.txt --to-revision 1200 --to-file monday.backup")]
     Restore {
-        /// A file that `quorate backup`, `quorate import` or `etcdctl snapshot save` wrote
+        /// A file that `quorate backup`, `quorate import` or `etcdctl snapshot save` wrote; or the URL of an archive
         file: PathBuf,
         #[command(flatten)]
         options: RestoreOptions,
@@ -155,8 +168,7 @@ impl Invocation {
                 (Some("restore"), Some(file)) if !file.as_encoded_bytes().starts_with(b"-") => {
                     let mut flags = [&args[..1], &args[3..]].concat();
                     let restore = RestoreOptions::take_from(&mut flags)?;
-                    let config = Box::new(ServerConfig { restore, ..dialect::config(dialect, &flags)? });
-                    Ok(Self::Restore { file: file.into(), config })
+                    Self::restore(file.into(), ServerConfig { restore, ..dialect::config(dialect, &flags)? })
                 }
                 _ if asks_for_help(&args) => {
                     let help = [args[0].clone(), "--help".into()];
@@ -168,15 +180,28 @@ impl Invocation {
             };
         }
         let cli: Cli = parse(Cli::command(), normalize_flags(&args), subcommand)?;
-        let admin = |operation| Self::Admin(Request { operation: Box::new(operation), cli: Cli::command });
+        let admin = Self::admin;
         Ok(match cli.subcommand {
             Some(CliCommand::Inspect(Inspect { dir, records, output: TEXT })) => Self::Inspect { dir, records },
             Some(CliCommand::Inspect(inspect)) => admin(AdminCmd::Inspect(inspect)),
             Some(CliCommand::Operation(operation)) => admin(operation),
-            Some(CliCommand::Backup { file, stale, format: BackupFormat::Quorate, keep: None, output: TEXT, api }) => {
-                Self::Backup { file, api: api.into(), stale }
+            Some(CliCommand::Backup { file, url: Some(url), output, .. }) if file == Path::new("list") => {
+                admin(AdminCmd::ListArchive(ListArchive { url, output: output.format }))
             }
-            Some(CliCommand::Backup { file: path, stale, format, keep, output, api }) => {
+            Some(CliCommand::Backup { file, url, .. }) if url.is_some() || archive_url(&file).is_some() => {
+                let why = "write `quorate backup FILE` or `quorate backup list URL`; nodes write to an archive with --backup-to";
+                return Err(ConfigError::Usage(why.to_owned()));
+            }
+            Some(CliCommand::Backup {
+                file,
+                stale,
+                format: BackupFormat::Quorate,
+                keep: None,
+                output: TEXT,
+                api,
+                ..
+            }) => Self::Backup { file, api: api.into(), stale },
+            Some(CliCommand::Backup { file: path, stale, format, keep, output, api, .. }) => {
                 let source = BackupSource { api: api.into(), stale, format };
                 admin(AdminCmd::Backup(BackupJob { path, keep, source, output: output.format }))
             }
@@ -184,9 +209,23 @@ impl Invocation {
             Some(CliCommand::Ready(ready)) => admin(AdminCmd::Ready(ready)),
             Some(CliCommand::Bench(bench)) => Self::Bench(bench),
             Some(CliCommand::Restore { file, options, node }) => {
-                Self::Restore { file, config: Box::new(ServerConfig { restore: options, ..node.config()? }) }
+                Self::restore(file, ServerConfig { restore: options, ..node.config()? })?
             }
             None => Self::Serve(Box::new(cli.node.config()?)),
+        })
+    }
+
+    fn admin(operation: AdminCmd) -> Self {
+        Self::Admin(Request { operation: Box::new(operation), cli: Cli::command })
+    }
+
+    fn restore(file: PathBuf, config: ServerConfig) -> Result<Self, ConfigError> {
+        let url = archive_url(&file).map(str::to_owned);
+        config.restore.check(url.is_some())?;
+        let config = Box::new(config);
+        Ok(match url {
+            Some(url) => Self::admin(AdminCmd::RestoreArchive(RestoreArchive { url, config })),
+            None => Self::Restore { file, config },
         })
     }
 }
@@ -327,6 +366,16 @@ mod tests {
             ("member remove", "<MEMBER>"),
             ("backup", "<FILE>"),
             ("backup dir --keep 0", "--keep"),
+            ("backup a b", "quorate backup list URL"),
+            ("backup s3://a/b", "--backup-to"),
+            ("--backup-to s3://a/b", "age-keygen"),
+            ("--backup-unencrypted", "--backup-to"),
+            ("--backup-to s3://a/b --backup-unencrypted --backup-retention 7", "7d"),
+            ("--backup-to s3://a/b --backup-unencrypted --backup-interval 0", "100ms"),
+            ("restore b --to-revision 5", "URL of an archive"),
+            ("restore b --dialect hraftd --to-revision 5 dir", "URL of an archive"),
+            ("restore s3://a/b --every-member", "--to-file"),
+            ("restore s3://a/b --to-time 2027-01-01T09:30:00", "zone"),
             ("del", "<KEY>"),
             ("del a --prefix --if-revision 1", "--if-revision"),
             ("put a 1 --fence a", "KEY@TOKEN"),

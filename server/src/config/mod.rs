@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use quorate::{InitialState, NodeConfig, StartError, Storage};
+use quorate::{BackupConfig, InitialState, NodeConfig, StartError, Storage};
 use quorate_core::bootstrap::InitialCluster;
 use quorate_core::config::Timing;
 use quorate_store::Builder;
@@ -120,6 +120,7 @@ pub struct ServerConfig {
     pub(crate) unused_dir: Option<PathBuf>,
     pub(crate) reserve_bytes: u64,
     pub(crate) scrub_bytes_per_second: u64,
+    pub(crate) backup: Option<BackupConfig>,
     /// `None` derives the limit from the cgroup or the host.
     pub(crate) memory_limit_bytes: Option<u64>,
     pub(crate) timing: Timing,
@@ -274,6 +275,7 @@ impl ServerConfig {
         config.force_new_cluster = self.force_new_cluster;
         config.reserve_bytes = self.reserve_bytes;
         config.scrub_bytes_per_second = self.scrub_bytes_per_second;
+        config.backup.clone_from(&self.backup);
         config.timing = self.timing;
         config.leader_priority = self.leader_priority;
         config.replace_lost_member = self.replace_lost_member;

@@ -53,6 +53,9 @@ impl BackupFile {
                 "this is a data directory of etcd; start a node on it with --migrate-from-etcd, or name a snapshot";
             return Err(io::Error::other(why));
         }
+        if path.is_dir() && !quorate::inside::has_data(path)? {
+            return Err(io::Error::other("this is a directory; name a file, or an archive as file:///directory"));
+        }
         let path = if path == Path::new("-") { Path::new("/dev/stdin") } else { path };
         let file = File::open(path)?;
         let seekable = file.metadata()?.is_file().then(|| RealDisk.open(path, OpenMode::Read)).transpose()?;

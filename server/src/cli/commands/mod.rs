@@ -1,6 +1,7 @@
 //! The subcommands of the binary. Most of them send requests to running nodes.
 
 mod admin;
+pub(crate) mod archive;
 mod atomic_file;
 mod auth;
 pub(crate) mod backup;

@@ -6,6 +6,7 @@
 use clap::Subcommand;
 
 use super::admin::{LeaderCmd, MemberCmd};
+use super::archive::{ListArchive, RestoreArchive};
 use super::auth::RbacCmd;
 use super::backup_rotation::BackupJob;
 use super::diagnostics::DiagnosticsCmd;
@@ -64,13 +65,19 @@ pub(crate) enum AdminCmd {
     /// `quorate backup` with `--keep`, `--format` or `--output`
     #[command(skip)]
     Backup(BackupJob),
+    /// `quorate backup list`
+    #[command(skip)]
+    ListArchive(ListArchive),
+    /// `quorate restore` with a URL
+    #[command(skip)]
+    RestoreArchive(RestoreArchive),
     /// `quorate ready` with `--output`
     #[command(skip)]
     Ready(Ready),
     /// `quorate inspect` with `--output`
     #[command(skip)]
     Inspect(Inspect),
-    /// Verify all checksums of a backup without restoring it, and print a summary
+    /// Verify all checksums of a backup, or replay an archive, without restoring it
     Verify(Verify),
     /// Salvage what is readable in the data directory of a stopped node into a backup, and list what is lost
     Repair(Repair),
@@ -119,6 +126,8 @@ impl Request {
             AdminCmd::Leader(command) => command.run().await?,
             AdminCmd::Import(command) => command.run().await?,
             AdminCmd::Backup(command) => command.run().await?,
+            AdminCmd::ListArchive(command) => command.run().await?,
+            AdminCmd::RestoreArchive(command) => command.run().await?,
             AdminCmd::Ready(command) => command.run().await?,
             AdminCmd::Inspect(command) => return command.run(console),
             AdminCmd::Maintenance(command) => return command.run(console).await,

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
 use quorate::inside::tokio::RealDisk;
 use quorate::inside::{BackupPieces, DynDisk, restore_copy_on};
-use quorate::{RestoreError, StartError, StateMachine, Storage};
+use quorate::{RestoreError, Restored, StartError, StateMachine, Storage};
 use quorate_kv::etcd::{EtcdError, Revisions, Scratch, Summary};
 use quorate_store::inside::util::units;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::backup::{BackupError, BackupKeyCounter, file_error};
 use super::backup_file::{BackupFile, blocking, scratch_in};
@@ -51,10 +51,10 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
         return Err(usage("--every-member creates a new cluster, but the other flags join an existing one"));
     }
     let file = path.to_owned();
-    let options = config.restore;
+    let options = config.restore.clone();
     let scratch = scratch_in(dir);
     let opened =
-        ProgressLine::during(blocking(move || open(&file, options, &scratch)), || "reading the file".to_owned());
+        ProgressLine::during(blocking(move || open(&file, &options, &scratch)), || "reading the file".to_owned());
     let RestoreInput { pieces, bytes, id, summary } = opened.await.map_err(|error| file_error(path)(error.into()))?;
 
     let mut count = BackupKeyCounter::default();
@@ -82,21 +82,30 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
         )
     } else {
         let restoring = quorate::restore_with_layout(&node_config, quorate_kv::Kv.layout(), pieces);
-        let quorate::Restored { cluster_id, node_id, .. } = ProgressLine::during(restoring, line).await?;
-        json["cluster_id"] = cluster_id.to_string().into();
-        json["node_id"] = node_id.to_string().into();
-        json["members"] = json!([config.name]);
-        format!(
-            "as node {node_id} in {}, the only member of the new cluster {cluster_id}; start this node, then start the \
-             others with empty data directories: do not restore the backup on them, except with --every-member on all",
-            dir.display()
-        )
+        only_member(ProgressLine::during(restoring, line).await?, &config.name, dir, &mut json)
     };
     let (keys, users) = summary.as_ref().map_or((count.contents.keys, count.contents.users), |it| (it.keys, it.users));
     json["keys"] = keys.into();
     json["users"] = users.into();
     let text = format!("restored {} {outcome}", summary.as_ref().map_or_else(|| count.describe(), describe));
-    Ok(Report { text, json, raw: dir.display().to_string() }.render(options.output.format))
+    Ok(Report { text, json, raw: dir.display().to_string() }.render(config.restore.output.format))
+}
+
+/// Describes the cluster that a restore on one node has created, and adds it to `json`.
+pub(super) fn only_member(
+    Restored { cluster_id, node_id, .. }: Restored,
+    name: &str,
+    dir: &Path,
+    json: &mut Value,
+) -> String {
+    json["cluster_id"] = cluster_id.to_string().into();
+    json["node_id"] = node_id.to_string().into();
+    json["members"] = json!([name]);
+    format!(
+        "as node {node_id} in {}, the only member of the new cluster {cluster_id}; start this node, then start the \
+         others with empty data directories: do not restore the backup on them, except with --every-member on all",
+        dir.display()
+    )
 }
 
 /// Reads the next pieces while the previous one is restored. The thread is not the runtime's, whose end would wait for
@@ -113,7 +122,7 @@ fn read_ahead(pieces: BackupPieces) -> impl Stream<Item = io::Result<Bytes>> {
     stream::poll_fn(move |cx| receiver.poll_recv(cx))
 }
 
-fn open(path: &Path, options: RestoreOptions, scratch: &Scratch) -> Result<RestoreInput, EtcdError> {
+fn open(path: &Path, options: &RestoreOptions, scratch: &Scratch) -> Result<RestoreInput, EtcdError> {
     let mut file = BackupFile::open(path)?;
     let id = options.every_member.then(|| file.id(scratch)).transpose()?;
     let id = id.map(|id| id ^ u64::from(options.keep_revisions));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use clap::Args;
+use quorate::archive::VerifyScope;
 use quorate::exit_code::DAMAGED;
 use quorate_core::snapshot::{ChunkVerifier, Manifest, Part, PartReader, SnapshotError, TRAILER_BYTES, Trailer};
 use quorate_core::{StateMachine, state_keys};
@@ -13,7 +14,9 @@ use quorate_kv::{Contents, Kv};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
+use super::archive::verify_archive;
 use super::backup_file::{BackupFile, blocking, scratch_in};
+use crate::archive_flags::{ArchiveFlags, archive_url};
 use crate::cli::common::{
     AdminError, CmdResult, Console, OutputFormat, ProgressLine, bytes_progress, code, eprint_line, table,
 };
@@ -25,13 +28,19 @@ const HASH_BYTES: usize = 32;
 #[command(after_help = "Examples:
   quorate verify monday.backup
   zstdcat monday.backup.zst | quorate verify - -o json
+  quorate verify s3://backups/prod --identity key.txt
 
 Exit codes:
-  1  the file cannot be read
+  1  the file or the archive cannot be read
   3  it cannot be restored: it is corrupt or incomplete, a newer version wrote it, or a key is too long")]
 pub(crate) struct Verify {
-    /// The backup or etcd snapshot; - is standard input
+    /// The backup or etcd snapshot; - is standard input. Or the URL of an archive, which is replayed in TMPDIR
     file: PathBuf,
+    /// For an archive: verify only the newest base and the log after it
+    #[arg(long)]
+    newest: bool,
+    #[command(flatten)]
+    archive: ArchiveFlags,
     /// Output format: text, JSON, or only the revision
     #[arg(short, long, env = "QUORATE_OUTPUT", value_name = "FORMAT", default_value = "text")]
     output: OutputFormat,
@@ -69,6 +78,14 @@ impl Progress {
 
 impl Verify {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
+        if let Some(url) = archive_url(&self.file) {
+            let scope = if self.newest { VerifyScope::Newest } else { VerifyScope::All };
+            console.write(verify_archive(url, &self.archive, scope).await?.render(self.output))?;
+            return Ok(code::OK);
+        }
+        if self.newest || self.archive.needs_archive() {
+            return Err(AdminError::usage("--newest, --timeline and --ignore-digests need the URL of an archive"));
+        }
         let path = self.file.clone();
         let progress = Arc::new(Progress::default());
         let shared = progress.clone();

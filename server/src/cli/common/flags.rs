@@ -10,10 +10,8 @@ use quorate_store::inside::util::url::Url;
 use super::auth_flags::{self, AuthFlags};
 use super::cluster::ClusterClient;
 use crate::client::Endpoints;
+use crate::duration::duration;
 use crate::output::OutputFormat;
-
-/// Longer than any flag needs, and small enough to add to an `Instant`.
-const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 /// The target nodes and the credentials.
 #[derive(Clone, Debug, Args)]
@@ -65,19 +63,6 @@ impl ClientArgs {
     }
 }
 
-/// Parses a number with the unit `ms`, `s`, `m`, `h` or `d`. The default unit is seconds.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let units = [("ms", 0.001), ("", 1.0), ("s", 1.0), ("m", 60.0), ("h", 3600.0), ("d", 86400.0)];
-    let unit = units.iter().find(|(name, _)| *name == &text[number.len()..]);
-    let seconds = unit.zip(number.parse::<f64>().ok()).map(|((_, unit), number)| unit * number);
-    match seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()) {
-        Some(time) if time <= DURATION_MAX => Ok(time),
-        Some(_) => Err("this is more than 10 years".to_owned()),
-        None => Err("write a time as in 500ms, 30s, 5m, 2h or 1d".to_owned()),
-    }
-}
-
 /// Parses a number of bytes. The unit is required, because a quota of 8 bytes is never meant as 8 GiB.
 pub(crate) fn size(text: &str) -> Result<u64, String> {
     let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
@@ -113,16 +98,6 @@ mod tests {
         }
         for text in ["", "8", "8G", "GiB", "-1B", "1 GiB", "1e3B", "1.2.3MB", "99999999TiB", "é"] {
             assert!(size(text).is_err(), "{text}");
-        }
-    }
-
-    #[test]
-    fn durations_parse_with_units() {
-        for (text, ms) in [("0", 0), ("3", 3000), ("250ms", 250), ("1.5s", 1500), ("2m", 120_000), ("1h", 3_600_000)] {
-            assert_eq!(duration(text), Ok(Duration::from_millis(ms)), "{text}");
-        }
-        for text in ["", "s", "-1", "1x", "1 s", "inf", "NaN", "1e30", "9999d", "1h30m", "é"] {
-            assert!(duration(text).is_err(), "{text}");
         }
     }
 }

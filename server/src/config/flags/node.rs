@@ -17,6 +17,7 @@ use quorate_store::inside::util::comma_list::{CommaList, items};
 use quorate_store::inside::util::url::Url;
 
 use super::auth::UserArgs;
+use super::backup::BackupArgs;
 use super::security::{SecurityArgs, check_distinct, check_listeners};
 use crate::config::{
     ConfigError, ConfigResult, DialectListener, LogFormat, LogLevel, LogOutput, NAME_RULE, ServerConfig, is_name,
@@ -182,6 +183,9 @@ pub(crate) struct CommonArgs {
 
     #[command(flatten)]
     users: UserArgs,
+
+    #[command(flatten)]
+    backup: BackupArgs,
 }
 
 /// The settings that differ between dialects. The creator validates names and addresses as [`ServerConfig`] requires.
@@ -251,6 +255,7 @@ impl CommonArgs {
             unused_dir: None,
             reserve_bytes: self.reserve_mib << 20,
             scrub_bytes_per_second: self.scrub_mib_per_second << 20,
+            backup: self.backup.config()?,
             memory_limit_bytes: self.memory_limit_mib.map(|mib| mib << 20),
             timing,
             leader_priority: self.leader_priority,
