@@ -6,6 +6,7 @@ use super::cargo;
 
 const API_CRATES: [&str; 9] = ["axum", "flate2", "h2", "http", "hyper", "rcgen", "tonic", "tower", "yaml-rust2"];
 const TLS_CRATES: [&str; 4] = ["cc", "ring", "rustls", "x509-parser"];
+const BACKUP_CRATES: [&str; 4] = ["age", "aws-sigv4", "ureq", "webpki-roots"];
 
 /// The crates of a build without default features, each with its version and its features.
 fn build_of(selection: &str) -> BTreeSet<String> {
@@ -38,6 +39,21 @@ fn only_their_features_bring_http_and_tls() {
         }
         for name in TLS_CRATES {
             assert_eq!(compiles(&build, name), has_tls, "{name} in {selection}");
+        }
+    }
+}
+
+#[test]
+fn only_its_feature_brings_the_crates_of_backup() {
+    let cases = [
+        ("-p quorate-store --features default", false),
+        ("-p quorate-store --features backup", true),
+        ("-p quorate-server", true),
+    ];
+    for (selection, has_backup) in cases {
+        let build = build_of(selection);
+        for name in BACKUP_CRATES {
+            assert_eq!(compiles(&build, name), has_backup, "{name} in {selection}");
         }
     }
 }
