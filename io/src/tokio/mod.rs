@@ -5,7 +5,6 @@
     reason = "this is the one place that touches the real world; see clippy.toml"
 )]
 
-#[path = "bucket/without_backup.rs"]
 mod bucket;
 mod consensus_thread;
 mod disk;

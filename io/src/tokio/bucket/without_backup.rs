@@ -1,16 +1,10 @@
-//! The buckets of a build without the feature `backup`.
+//! Replaces `open.rs` in a build without the feature `backup`: no bucket can be opened.
 
 use std::sync::Arc;
 
+use super::keys::Keys;
 use crate::platform::bucket::Bucket;
 
-#[derive(Clone, Default)]
-#[allow(dead_code, reason = "only the feature reads the keys")]
-pub(crate) struct Keys {
-    pub(crate) recipients: Vec<String>,
-    pub(crate) identities: Vec<String>,
-}
-
 pub(crate) fn open_bucket(_: &str, _: Keys) -> Result<Arc<dyn Bucket>, String> {
-    Err("an archive needs the feature `backup` of the crate quorate".to_owned())
+    Err("continuous backup needs the feature `backup` of the crate quorate; enable it in Cargo.toml".to_owned())
 }
