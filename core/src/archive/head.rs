@@ -85,8 +85,12 @@ impl Head {
         }
         let after_bases = || self.bases().map(|base| base.point.index + 1);
         let wanted = next.or_else(|| after_bases().next());
-        // Entries that follow no base are useless, so the log otherwise continues where the next base will be.
-        let first = after_bases().find(|index| *index >= first_readable).unwrap_or(applied + 1);
+        let first = match wanted {
+            // The first base of an earlier leader may still arrive.
+            None => first_readable,
+            // Entries that follow no base are useless, so the log otherwise continues where the next base will be.
+            Some(_) => after_bases().find(|index| *index >= first_readable).unwrap_or(applied + 1),
+        };
         self.run = Some(Run { first, next: first });
         wanted.filter(|wanted| *wanted < first)
     }

@@ -14,14 +14,9 @@ pub enum ArchiveError {
     /// The URL, an identity or a directory is invalid.
     #[error("{0}")]
     Config(String),
-    /// The bucket cannot be reached, or denies a request. A retry may help.
-    #[error("{url}: {error}")]
-    Bucket {
-        /// The URL of the archive, and the object's name if there is one.
-        url: String,
-        /// The cause.
-        error: io::Error,
-    },
+    /// The bucket cannot be reached, or denies a request; or no identity opens an object. The error names the object.
+    #[error(transparent)]
+    Bucket(io::Error),
     /// The archive does not have the target.
     #[error("{url}: {error}")]
     Unavailable {
@@ -71,7 +66,7 @@ impl ArchiveError {
                 ..
             } => exit_code::DAMAGED,
             Self::Restore(error) => error.exit_code(),
-            Self::Config(_) | Self::Bucket { .. } | Self::Unavailable { .. } | Self::Replay(_) => exit_code::FAILED,
+            Self::Config(_) | Self::Bucket(_) | Self::Unavailable { .. } | Self::Replay(_) => exit_code::FAILED,
         }
     }
 }

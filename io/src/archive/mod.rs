@@ -187,8 +187,7 @@ impl Archive {
         *lock(&self.progress) = Progress::default();
         let mut catalog = Catalog::default();
         let mut objects = list_all(self.bucket.clone(), String::new(), String::new());
-        let failed = |error| ArchiveError::Bucket { url: self.url.clone(), error };
-        while let Some(object) = objects.try_next().await.map_err(failed)? {
+        while let Some(object) = objects.try_next().await.map_err(ArchiveError::Bucket)? {
             catalog.add(&object.name, object.bytes);
         }
         Ok(catalog)

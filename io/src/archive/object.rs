@@ -94,9 +94,9 @@ impl ObjectReader {
 
     fn download_failed(&self, error: io::Error) -> ArchiveError {
         match error.kind() {
-            io::ErrorKind::InvalidData => self.invalid(error),
+            io::ErrorKind::InvalidData => self.invalid("it is truncated or altered"),
             io::ErrorKind::NotFound => self.invalid("it was listed, but is gone; it may just have expired"),
-            _ => ArchiveError::Bucket { url: format!("{}: {}", self.archive.url, self.name), error },
+            _ => ArchiveError::Bucket(error),
         }
     }
 }

@@ -32,8 +32,8 @@ pub struct ListingPage {
 
 /// Immutable objects under names such as `a/b/c`, relative to the archive's URL.
 ///
-/// Every call ends in bounded time unless it makes progress. After an error or a cancellation, a `put` or a `delete`
-/// may still take effect. No error or `Debug` output contains a credential.
+/// After an error or a cancellation, a `put` or a `delete` may still take effect. An error names the object's URL. No
+/// error or `Debug` output contains a credential.
 pub trait Bucket: Debug + Send + Sync + 'static {
     /// Stores an object durably. It is listed only when it is complete, and never if `body` fails or the call is
     /// cancelled before the end of `body`. An object of that name may be kept or replaced.

@@ -34,6 +34,9 @@ pub use self::task::{JoinError, JoinHandle};
 pub use self::time::{Elapsed, Moment, Sleep, Timeout};
 use crate::sync::watch::OrderedWatch;
 
+/// The Unix time in milliseconds at which a simulated run starts: 1 January 2027.
+pub const SIMULATED_EPOCH_MS: u64 = 1_798_761_600_000;
+
 /// The result of a task. Its type is erased, so that an executor's task code is compiled once.
 pub type TaskOutput = Box<dyn Any + Send>;
 
@@ -55,10 +58,9 @@ pub trait Executor: Sync {
     /// The time on the current task's clock.
     fn now(&self) -> Moment;
 
-    /// The time on the current task's wall clock. By default that is its only clock, started in 2027.
+    /// The time on the current task's wall clock. By default that is its only clock, from [`SIMULATED_EPOCH_MS`] on.
     fn wall_time(&self) -> Timestamp {
-        const START_MS: u64 = 1_798_761_600_000;
-        Timestamp::from_unix_millis(START_MS.saturating_add_signed(self.now().as_nanos() / 1_000_000))
+        Timestamp::from_unix_millis(SIMULATED_EPOCH_MS.saturating_add_signed(self.now().as_nanos() / 1_000_000))
     }
 
     /// Waits for `duration`.

@@ -19,8 +19,8 @@ quorate_core::tuning! {
         object_bytes: usize = 7 << 20, drawn 256..=8 << 10;
         /// The entries that are read and compressed in one step.
         block_bytes: usize = 256 << 10, drawn 64..=1 << 10;
-        /// How long the upload of a base may take, besides the time for its size.
-        base_timeout: Duration = secs(10 * 60), drawn secs(2)..=secs(4);
+        /// How long an upload, a listing or a round of deletions may take. A base gets more time for its size.
+        timeout: Duration = secs(10 * 60), drawn secs(2)..=secs(4);
         /// How often the leader lists its timeline again.
         listing_interval: Duration = secs(60 * 60), drawn secs(4)..=secs(10);
         /// How long a stopping leader waits for its last upload.

@@ -9,7 +9,7 @@ use quorate_core::archive::{BaseName, NodeTime, ObjectEncoder, ObjectName, Point
 use quorate_core::probe;
 
 use super::status::Activity;
-use super::{Archiver, Backoff, POLL_INTERVAL};
+use super::{Archiver, Backoff, POLL_INTERVAL, with_timeout};
 use crate::node::disk::durable_state;
 use crate::platform::{AsyncRuntime, Instant, Runtime, Select2};
 use crate::raft::state_machine::{BackgroundJob, BackgroundKind};
@@ -44,7 +44,7 @@ impl Archiver {
             } else if let Some(base) = oldest_needed.filter(|base| Some((timeline, *base)) != deleted_before)
                 && retention_backoff.is_over()
             {
-                let result = self.delete_before(timeline, base).await;
+                let result = with_timeout(self.delete_before(timeline, base)).await;
                 self.report(Activity::Retention, &result);
                 retention_backoff.record(&result);
                 deleted_before = result.ok().map(|()| (timeline, base));
@@ -105,14 +105,13 @@ impl Archiver {
 
     /// Returns the reason once an upload must release the files that it pins.
     async fn base_is_too_costly(&self) -> String {
-        let timeout =
-            ARCHIVER.base_timeout.get() + Duration::from_secs(self.ctx.store.file_bytes() / BYTES_PER_SECOND_MIN);
+        let timeout = ARCHIVER.timeout.get() + Duration::from_secs(self.ctx.store.file_bytes() / BYTES_PER_SECOND_MIN);
         let disk_fills = async {
             while !self.space.disk_full() {
                 Runtime::sleep(POLL_INTERVAL).await;
             }
         };
-        if ARCHIVER.base_timeout.record(Runtime::timeout(timeout, disk_fills).await.is_err()) {
+        if ARCHIVER.timeout.record(Runtime::timeout(timeout, disk_fills).await.is_err()) {
             format!("it took more than {} s; the connection to the bucket is too slow", timeout.as_secs())
         } else {
             "this node's disk is full".to_owned()

@@ -11,7 +11,7 @@ use quorate_core::archive::{LogName, Mark, ObjectEncoder, ObjectName, Stored, Ti
 use quorate_core::probe;
 
 use super::status::Activity;
-use super::{Archiver, Backoff, POLL_INTERVAL};
+use super::{Archiver, Backoff, POLL_INTERVAL, with_timeout};
 use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::{BackgroundJob, BackgroundKind};
@@ -49,9 +49,9 @@ impl Archiver {
             };
             let is_listed = lock(&self.state).listed.as_ref().is_some_and(|listed| listed.term == term);
             let result = if !is_listed {
-                self.list_timeline(term).await
+                with_timeout(self.list_timeline(term)).await
             } else if let Some(upload) = self.due_upload(&history) {
-                self.upload_log(upload, &mut history).await
+                with_timeout(self.upload_log(upload, &mut history)).await
             } else {
                 Runtime::sleep(POLL_INTERVAL).await;
                 continue;

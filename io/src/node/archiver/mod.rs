@@ -143,6 +143,16 @@ impl Archiver {
     }
 }
 
+/// A directory on a network file system can hang without an error.
+async fn with_timeout(work: impl Future<Output = io::Result<()>> + Send) -> io::Result<()> {
+    let timeout = ARCHIVER.timeout.get();
+    let result = Runtime::timeout(timeout, Box::pin(work)).await;
+    ARCHIVER.timeout.record(result.is_err());
+    result.unwrap_or_else(|_| {
+        Err(io::Error::other(format!("the storage has not finished within {} s", timeout.as_secs())))
+    })
+}
+
 /// The pause after a failure, which doubles with each.
 struct Backoff {
     pause: Duration,

@@ -1,7 +1,6 @@
 //! What the commands that read an archive share: temporary space, progress and errors.
 
 use std::fs::{self, DirBuilder};
-use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
@@ -78,11 +77,6 @@ impl From<ArchiveError> for AdminError {
             }
             ArchiveError::Object { .. } => "; a restore to an earlier revision, or from a later base, does not need it",
             ArchiveError::Diverged { .. } => "; use the version of quorate that the cluster ran, or --ignore-digests",
-            ArchiveError::Bucket { error, .. }
-                if error.kind() == io::ErrorKind::PermissionDenied && error.to_string().contains("identit") =>
-            {
-                "; --identity names the file with the secret key"
-            }
             _ => "",
         };
         Self::new(format!("{error}{advice}")).with_code(error.exit_code())
