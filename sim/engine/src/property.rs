@@ -80,6 +80,9 @@ pub const KEEPS_WHOLE_STORES: &str = "a node discards its store only if it is co
 /// Corruption that stays accumulates, until a value has no good copy or a node cannot start.
 pub const REPAIRS_ITSELF: &str = "a scrub repairs corrupt values and a corrupt log";
 
+/// Continuous backup resumes by itself after any outage of the bucket or of the cluster.
+pub const ARCHIVE_CATCHES_UP: &str = "the archive catches up after the faults";
+
 /// Neither a stale disk snapshot nor a running copy of a disk causes the loss of an acknowledged write.
 pub const COPIES_ARE_REJECTED: &str = "a node whose disk was restored or copied is rejected, and stops";
 

@@ -244,6 +244,7 @@ async fn execute<S: Subject>(
     let journal = ClientJournal::<S>::new(trace.clone(), monitor.in_flight());
     cluster.operator_api = operator::api_of(subject.clone(), plan.seed, journal.clone());
     cluster.program = subject.hosted_program();
+    cluster.set_backup(subject.backup().as_ref());
     cluster.install(disks, |machines| subject.launcher(machines));
     let mut nemesis = Nemesis::new(&plan, &mut cluster);
     nemesis.boot(&mut cluster);
@@ -282,6 +283,7 @@ async fn execute<S: Subject>(
         converged = degradation::check(&mut cluster, &mut last, &plan).await;
     }
     let recovered = cluster.healthy().filter_map(|member| Some(member.live()?.node.node_id())).collect();
+    let mut archived = None;
     if converged.is_ok() {
         let processes: Vec<_> = cluster.healthy().map(SimMember::process).collect();
         last.perform_final_ops(&processes).await;
@@ -293,6 +295,7 @@ async fn execute<S: Subject>(
             program.finish(nodes.collect(), monitor.reporter()).await;
         }
         cluster.check_self_repair().await;
+        archived = cluster.await_archive().await;
     }
     let has_late_failure = cluster
         .healthy()
@@ -320,6 +323,7 @@ async fn execute<S: Subject>(
     let mut log = monitor.run_log();
     let uptimes = |member: &SimMember| (format!("n{}", member.machine.node()), member.machine.uptimes());
     log.cluster.uptimes = cluster.members.iter().map(uptimes).collect();
+    log.cluster.archived = archived;
     log.cluster.recovered = recovered;
     log.cluster.has_late_failure = has_late_failure;
     let result = subject.check_run(&history, &log);

@@ -119,6 +119,20 @@ pub struct ClusterLog {
     pub recovered: BTreeSet<NodeId>,
     /// Whether a node failed during the final operations, because one of them read data that a fault had corrupted.
     pub has_late_failure: bool,
+    /// How far the archive got, in a run with [continuous backup](Subject::backup).
+    #[doc(hidden)]
+    pub archived: Option<Archived>,
+}
+
+/// What the leader has reported as archived after the final operations.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct Archived {
+    pub timeline: quorate::archive::TimelineId,
+    /// Every change up to this entry.
+    pub index: u64,
+    /// Whether any node got entries as a snapshot, so that its log lacks them.
+    pub has_installed_snapshot: bool,
 }
 
 /// A Raft configuration.
@@ -231,6 +245,12 @@ pub trait Subject: Clone + Send + Sync + 'static {
     /// Creates what starts the nodes on the [`initial_disks`](Self::initial_disks). Called once for each run.
     #[doc(hidden)]
     fn launcher(&self, _machines: &[Machine]) -> Option<Arc<dyn Launcher>> {
+        None
+    }
+
+    /// Creates the continuous backup of all nodes. Called once for each run.
+    #[doc(hidden)]
+    fn backup(&self) -> Option<quorate::BackupConfig> {
         None
     }
 

@@ -53,6 +53,8 @@ pub(super) enum Feature {
     Bulk,
     /// Requests at the thresholds of the run and the limits of the APIs, and reused names.
     Boundaries,
+    /// Continuous backup to a bucket with faults, and restores from it after the run.
+    Archive,
 }
 
 impl Feature {
@@ -64,6 +66,7 @@ impl Feature {
             Self::Transactions | Self::History | Self::Watches | Self::Leases | Self::Options => 500,
             Self::Bulk => 50,
             Self::Boundaries => 400,
+            Self::Archive => 250,
         }
     }
 }
@@ -93,7 +96,9 @@ impl Features {
 
     pub(super) fn draw(plan: &RunPlan) -> Self {
         let mut rng = SplitMix::labelled(plan.seed, "features");
-        let enabled = Feature::value_variants().iter().copied().filter(|feature| rng.chance(feature.per_mille()));
+        // Clients do not see the archive, so it has a random stream of its own.
+        let of_clients = Feature::value_variants().iter().copied().filter(|feature| *feature != Feature::Archive);
+        let enabled = of_clients.filter(|feature| rng.chance(feature.per_mille()));
         let mut features = Self { enabled: enabled.collect(), ..Self::of_version(plan) };
         if floods_with_commits(plan) {
             // Other features would replace too many of the writes with reads and rejections.
@@ -106,6 +111,9 @@ impl Features {
             features.enabled.insert(Rest);
         } else if !features.has(Feature::Rest) && !features.has_etcd() {
             features.enabled.insert(Feature::Grpc);
+        }
+        if SplitMix::labelled(plan.seed, "archive").chance(Feature::Archive.per_mille()) {
+            features.enabled.insert(Feature::Archive);
         }
         features
     }

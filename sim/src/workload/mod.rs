@@ -7,6 +7,7 @@
 //!                           model::rules ◄────────── log
 //! ```
 
+mod archive;
 mod budgets;
 mod bursts;
 mod client;
@@ -31,8 +32,9 @@ use model::call::Call;
 use model::coverage::{Coverage, Goal, PROBE};
 use model::environment::Environment;
 use model::raft::Raft;
+use model::timeline::Timeline;
 use quorate::inside::lock;
-use quorate::{Health, Node, Work};
+use quorate::{BackupConfig, Health, Node, Work};
 use quorate_check::history::{Operation, Violation};
 use quorate_core::StateMachine;
 use quorate_sim::SplitMix;
@@ -45,6 +47,7 @@ use quorate_sim::subject::{
     Applied, CheckResult, HealthReport, OpResponse, OpStatus, OperatorRequest, RunLog, Serials, Subject,
 };
 
+use self::archive::SimBucket;
 use self::features::{Feature, Features};
 use self::migration::{MigrationRun, MigrationSpec, Variant};
 use self::op::{Op, OpResult};
@@ -64,7 +67,7 @@ pub fn goals() -> Vec<Goal> {
         ("conditions under which no write can commit", 4),
         ("transfers that outlasted a higher priority", PROBE),
     ];
-    [&model::rules::goals()[..], &own, migration::GOALS, applications::GOALS].concat()
+    [&model::rules::goals()[..], &own, archive::GOALS, migration::GOALS, applications::GOALS].concat()
 }
 
 /// The server as a [`Subject`], for the runs of one plan.
@@ -83,6 +86,8 @@ struct Setup {
     migration_spec: Option<MigrationSpec>,
     /// The current run, if it is a migration. Its cluster owns it.
     migration: Mutex<Weak<MigrationRun>>,
+    /// The archive of the current run, until it is judged.
+    bucket: Mutex<Option<SimBucket>>,
 }
 
 impl ServerSubject {
@@ -101,6 +106,7 @@ impl ServerSubject {
             program: Mutex::default(),
             migration_spec,
             migration: Mutex::default(),
+            bucket: Mutex::default(),
         }))
     }
 
@@ -165,6 +171,12 @@ impl Subject for ServerSubject {
         let run = Arc::new(MigrationRun::new(self.0.clone(), machines));
         *lock(&self.0.migration) = Arc::downgrade(&run);
         Some(run)
+    }
+
+    fn backup(&self) -> Option<BackupConfig> {
+        let (bucket, config) = self.0.features.has(Feature::Archive).then(|| archive::start(&self.0.plan))?;
+        *lock(&self.0.bucket) = Some(bucket);
+        Some(config)
     }
 
     fn serve(&self, node: &Node<SimPlatform>) -> Server {
@@ -294,10 +306,17 @@ impl Subject for ServerSubject {
         } else {
             CheckResult::default()
         };
-        if let Some(run) = self.0.migration() {
-            let CheckResult { violation, reached, .. } = migration::epilogue(&run, &self.0.plan).await;
-            result.violation = result.violation.or(violation);
+        let mut add = |CheckResult { violation, reached, .. }| {
+            result.violation = result.violation.take().or(violation);
             result.reached.extend(reached);
+        };
+        if let Some(run) = self.0.migration() {
+            add(migration::epilogue(&run, &self.0.plan).await);
+        }
+        let bucket = lock(&self.0.bucket).take();
+        if let Some(bucket) = bucket {
+            let model = self.0.model_timeline(history, log).expect("the run has no violation");
+            add(archive::check(&self.0.plan, world, &bucket, log, &model).await);
         }
         result
     }
@@ -315,6 +334,13 @@ impl Setup {
     /// Whether the plan is a migration with this variant.
     fn has_variant(&self, variant: Variant) -> bool {
         self.migration_spec.as_ref().is_some_and(|spec| spec.has(variant))
+    }
+
+    /// The model's state at every point of the log.
+    fn model_timeline(&self, history: &[Operation<Op, OpResult>], log: &RunLog) -> Result<Timeline, Violation> {
+        let environment = options::environment(self, calls_of(history).iter().map(|call| call.node));
+        let initial = self.migration().map(|run| run.initial_log()).unwrap_or_default();
+        model::rules::check_log(&log::decode_after(&initial, log, None)?, &environment, &mut Coverage::default())
     }
 
     /// Judges calls by the model. See [`log::decode`] for `restored`.

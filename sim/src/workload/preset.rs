@@ -42,6 +42,8 @@ pub enum Preset {
     Permissions,
     /// etcd's API, with large requests, small budgets, and work that takes time.
     Cost,
+    /// Both APIs, with continuous backup to a bucket that is slow, fails and loses responses.
+    Archive,
     /// A program that embeds the store, and calls the methods of `Store`, `Lease`, `Lock` and `Watch`.
     Applications,
     /// A program that embeds the library, and calls the methods of `Node`.
@@ -68,6 +70,7 @@ impl Preset {
             Self::Retries => &[Rest, Leases, Idempotency],
             Self::Permissions => &[Rest, Grpc, Transactions, History, Watches, Leases, Users],
             Self::Cost => &[Grpc, Bulk],
+            Self::Archive => &[Rest, Grpc, Transactions, History, Leases, Idempotency, Archive],
         }
     }
 
@@ -90,6 +93,7 @@ impl Preset {
             Self::Retries => "runs of the preset retries",
             Self::Permissions => "runs of the preset permissions",
             Self::Cost => "runs of the preset cost",
+            Self::Archive => "runs of the preset archive",
             Self::Applications => "runs of the preset applications",
             Self::Library => "runs of the preset library",
             Self::Migration => "runs of the preset migration",

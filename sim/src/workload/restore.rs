@@ -109,7 +109,7 @@ async fn restore(machine: &Machine, file: &[u8], sync_us_max: u64, rng: &mut Spl
     Ok(())
 }
 
-async fn boot(machine: &Machine, recorder: Recorder) -> Result<Node<SimPlatform>, String> {
+pub(super) async fn boot(machine: &Machine, recorder: Recorder) -> Result<Node<SimPlatform>, String> {
     let process = machine.boot(|platform| async move {
         let node = start(platform, config(), Arc::new(recorder)).await.map_err(|error| error.to_string())?;
         // The node upgrades a cluster of an older version.
@@ -158,7 +158,7 @@ async fn serve(
     Ok((calls.iter().flat_map(|log| log.calls().clone()).collect(), raft))
 }
 
-fn config() -> NodeConfig {
+pub(super) fn config() -> NodeConfig {
     let addr = format!("{NAME}:2380");
     let mut config = NodeConfig::durable(NAME, "/data").listen(&addr).advertise(&addr);
     // Small, since a simulated disk is in memory.
@@ -171,8 +171,8 @@ fn config() -> NodeConfig {
 }
 
 /// The state machine of the new node, which appends what it applies to a log.
-#[derive(Clone)]
-struct Recorder(Arc<Mutex<RunLog>>);
+#[derive(Clone, Default)]
+pub(super) struct Recorder(Arc<Mutex<RunLog>>);
 
 impl Recorder {
     /// Starts with the entries of a log up to `index`.
@@ -220,5 +220,9 @@ impl StateMachine for Recorder {
 
     fn layout(&self) -> Layout {
         Kv.layout()
+    }
+
+    fn archive_revisions(&self) -> Option<&'static dyn quorate_core::Revisions> {
+        Kv.archive_revisions()
     }
 }

@@ -49,6 +49,7 @@ const LIBRARY: Api = Api {
     types: &["Node", "typed::Node", "Applied", "LeadershipWatch"],
     exceptions: &[
         ("Node::start", "it chooses tokio, real files and sockets; `Node::start_on` is the same start on any platform"),
+        ("Node::backup_status", "the engine calls it in the runs with an archive: see `ARCHIVE_CATCHES_UP`"),
         ("typed::Node::start", "it is `Node::start`, followed by `typed::Node::new`"),
     ],
 };

@@ -1,6 +1,7 @@
 //! The nodes of a run: machines that boot the production [`Node`](quorate::Node), and reboot it after a crash.
 
 mod addresses;
+mod archive;
 mod boot;
 pub(crate) mod config;
 mod copied_disks;

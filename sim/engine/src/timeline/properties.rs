@@ -13,10 +13,10 @@ use quorate_check::revision_order::{
 };
 
 use crate::property::{
-    ALIVE, ALL_WRITES_COMPLETE, APPLICATION_INVARIANT, APPLICATION_RECOVERS, COPIES_ARE_REJECTED, CORE_LIVENESS,
-    CORRUPTION_IS_DETECTED, DEADLINES_COME, DELETES_OLD_STORES, ELECTIONS_ARE_BOUNDED, FAILED_REMOVAL_INVISIBLE,
-    HEALTH_MATCHES_PROGRESS, KEEPS_WHOLE_STORES, LIVENESS, NO_FORCED_SPLIT, NO_INTRUDERS, NO_PANIC,
-    NO_SPONTANEOUS_STOP, ONE_IDENTITY, PRIORITY_IS_FOLLOWED, READINESS, REPAIRS_ITSELF, REPLICAS_AGREE,
+    ALIVE, ALL_WRITES_COMPLETE, APPLICATION_INVARIANT, APPLICATION_RECOVERS, ARCHIVE_CATCHES_UP, COPIES_ARE_REJECTED,
+    CORE_LIVENESS, CORRUPTION_IS_DETECTED, DEADLINES_COME, DELETES_OLD_STORES, ELECTIONS_ARE_BOUNDED,
+    FAILED_REMOVAL_INVISIBLE, HEALTH_MATCHES_PROGRESS, KEEPS_WHOLE_STORES, LIVENESS, NO_FORCED_SPLIT, NO_INTRUDERS,
+    NO_PANIC, NO_SPONTANEOUS_STOP, ONE_IDENTITY, PRIORITY_IS_FOLLOWED, READINESS, REPAIRS_ITSELF, REPLICAS_AGREE,
     SERVES_WITH_A_QUORUM, SLOW_IS_NOT_DOWN, STEADY, STOPS_IN_TIME, STOPS_WHEN_DISK_FAILS, STORE_COUNTS_ITS_ROWS,
     WIPED_STAYS_OUT,
 };
@@ -48,7 +48,7 @@ pub(super) fn property(name: &'static str) -> PropertyDoc {
     PROPERTIES.into_iter().find(|property| property.name == name).unwrap_or(other)
 }
 
-const PROPERTIES: [PropertyDoc; 54] = [
+const PROPERTIES: [PropertyDoc; 55] = [
     PropertyDoc {
         name: APPLICATION_INVARIANT,
         demands: "Every condition that the application passes to `Process::ensure` holds.",
@@ -270,6 +270,13 @@ const PROPERTIES: [PropertyDoc; 54] = [
         broken: "The corruption is still on the disk. Look at whether the scrubber has found it, whether a peer has \
                  sent its copy, and whether a rewrite or a purge has followed.",
         source: "the manual's table of faults",
+    },
+    PropertyDoc {
+        name: ARCHIVE_CATCHES_UP,
+        demands: "After the faults have healed, the leader uploads a base if it needs one, and all applied entries.",
+        broken: "A disaster now would lose old writes. Look at the error that the leader reports, and at whether it \
+                 still has the entries and the marks after the end of the archive.",
+        source: "the manual's page on continuous backup",
     },
     PropertyDoc {
         name: ONE_IDENTITY,

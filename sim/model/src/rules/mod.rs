@@ -17,6 +17,7 @@ mod watches;
 
 use quorate_check::history::Violation;
 
+pub use self::cluster::difference_from;
 use crate::call::Call;
 use crate::coverage::{Coverage, Goal};
 pub use crate::environment::Environment;

@@ -11,6 +11,7 @@ use model::api::kv::KeyValue;
 use model::call::Outcome;
 use quorate_core::disk::File;
 use quorate_core::snapshot::{BackupVerifier, Part, PartReader};
+use quorate_kv::KvResult;
 use quorate_kv::api::{self, RangeRequest};
 use quorate_kv::auth::User;
 use quorate_kv::etcd::{EtcdSnapshot, Revisions, Scratch, is_etcd_snapshot};
@@ -18,9 +19,14 @@ use quorate_kv::etcd::{EtcdSnapshot, Revisions, Scratch, is_etcd_snapshot};
 pub(super) fn read(file: &[u8]) -> Result<ClusterResponse, Outcome> {
     let unpacked = if is_etcd_snapshot(file) { convert(file) } else { unpack(file) };
     let (index, state) = unpacked.map_err(|error| Outcome::Unexpected(format!("an invalid backup: {error}")))?;
+    let contents = contents(&state).map_err(|error| Outcome::Unexpected(format!("in a backup: {error}")))?;
+    Ok(ClusterResponse::Backup { index, contents, file: file.into() })
+}
+
+/// What the model compares of the state machine's rows.
+pub(in crate::workload) fn contents(state: &BTreeMap<Bytes, Bytes>) -> KvResult<Contents> {
     let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..RangeRequest::default() };
-    let kvs =
-        quorate_kv::range(&state, &all).map_err(|error| Outcome::Unexpected(format!("in a backup: {error}")))?.kvs;
+    let kvs = quorate_kv::range(state, &all)?.kvs;
     let kv = |api::KeyValue { key, value, create_revision, mod_revision, version, lease }| KeyValue {
         key: (&key).into(),
         value: (&value).into(),
@@ -29,14 +35,13 @@ pub(super) fn read(file: &[u8]) -> Result<ClusterResponse, Outcome> {
         version,
         lease,
     };
-    let lease = |id| Some((id, quorate_kv::lease(&state, id)?.ttl_s));
-    let contents = Contents {
-        revision: quorate_kv::revision(&state).cast_signed(),
+    let lease = |id| Some((id, quorate_kv::lease(state, id)?.ttl_s));
+    Ok(Contents {
+        revision: quorate_kv::revision(state).cast_signed(),
         kvs: kvs.into_iter().map(kv).collect(),
-        leases: quorate_kv::leases(&state).into_iter().filter_map(lease).collect(),
-        users: User::all(&state).into_iter().map(|(name, user)| (name, user.roles.into_iter().collect())).collect(),
-    };
-    Ok(ClusterResponse::Backup { index, contents, file: file.into() })
+        leases: quorate_kv::leases(state).into_iter().filter_map(lease).collect(),
+        users: User::all(state).into_iter().map(|(name, user)| (name, user.roles.into_iter().collect())).collect(),
+    })
 }
 
 /// The last log index in a backup, and the state machine's rows.

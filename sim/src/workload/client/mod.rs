@@ -3,7 +3,7 @@
 
 #![expect(clippy::result_large_err, reason = "an outcome is no larger than the response beside it")]
 
-mod backup;
+pub(super) mod backup;
 mod etcd;
 mod exchange;
 mod quote;

@@ -137,6 +137,13 @@ fn describes(call: &ClusterCall<'_>, result: Result<&ClusterResponse, Rejection>
     }
 }
 
+/// How the contents of a restored state differ from this state of the model, if they do.
+pub fn difference_from(state: &State, received: &Contents) -> Option<String> {
+    let expected = contents(state);
+    let describe = || contents_difference(received, &expected).unwrap_or_else(|| format!("the model has {expected}"));
+    (*received != expected).then(describe)
+}
+
 pub(super) fn contents(state: &State) -> Contents {
     Contents {
         revision: state.mvcc.revision,

@@ -8,6 +8,7 @@ mod registry;
 #[cfg(test)]
 mod tests;
 
+pub use self::maintenance::difference_from;
 use quorate_check::history::Violation;
 
 use self::call::ClusterCall;
