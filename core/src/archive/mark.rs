@@ -50,6 +50,8 @@ pub struct MarkRecorder {
     observed: Option<u64>,
     /// Every change up to this index is archived.
     archived: Option<u64>,
+    /// The log up to this index is to be uploaded without delay, even if it has no change.
+    requested: Option<u64>,
     /// The last time at which the node had the cluster's state.
     current_at: Timestamp,
 }
@@ -60,7 +62,8 @@ impl MarkRecorder {
         let Some(newest) = self.newest else { return true };
         let entries = index.saturating_sub(newest.point.index);
         let may_differ = digest != newest.digest || digest == Digest::UNKNOWN;
-        entries > 0 && (may_differ || ARCHIVE.unmarked_entries_max.is_reached_by(entries))
+        let is_requested = self.is_requested(newest.point.index + 1);
+        entries > 0 && (may_differ || is_requested || ARCHIVE.unmarked_entries_max.is_reached_by(entries))
     }
 
     /// Records a look at the state.
@@ -75,6 +78,16 @@ impl MarkRecorder {
         }
         self.observed = Some(point.index);
         self.current_at = current_at.unwrap_or(self.current_at);
+    }
+
+    /// Asks for the upload of the applied entries up to `index`, which needs a mark at or after it.
+    pub fn request(&mut self, index: u64) {
+        self.requested = self.requested.max(Some(index));
+    }
+
+    /// Whether the upload of this entry was [requested](Self::request).
+    pub fn is_requested(&self, index: u64) -> bool {
+        Some(index) <= self.requested
     }
 
     /// Drops the marks up to `index`, which the archive can restore.

@@ -132,8 +132,8 @@ enum Expected {
     Nothing,
 }
 
-/// Decodes an object. [`push`](Self::push) bytes as they arrive, and take all complete parts. After the last bytes, call
-/// [`finish`](Self::finish).
+/// Decodes an object. [`push`](Self::push) bytes as they arrive, and take all complete parts. After the last bytes,
+/// call [`finish`](Self::finish).
 #[derive(Debug)]
 pub struct ObjectDecoder {
     name: ObjectName,

@@ -25,8 +25,8 @@
 //! # }
 //! ```
 //!
-//! For a [typed](crate::typed) state machine, pass [`Typed`](crate::typed::Typed)`(machine)`. The *revision* of your own
-//! state machine is the log index, as in [`Written::log_id`](crate::Written::log_id). Keep the `apply` of an old
+//! For a [typed](crate::typed) state machine, pass [`Typed`](crate::typed::Typed)`(machine)`. The *revision* of your
+//! own state machine is the log index, as in [`Written::log_id`](crate::Written::log_id). Keep the `apply` of an old
 //! [version](crate::StateMachine::version) for as long as the archive has its entries.
 //!
 //! S3, directories and encryption need the Cargo feature `backup`.

@@ -90,7 +90,7 @@ impl Archive {
         Ok(timeline)
     }
 
-    /// Replays a window from its first base. Its other bases must have the digests that the replay has at their entries.
+    /// Replays a window from its first base. The replay must pass through the states of its other bases.
     async fn verify_window(
         &self,
         scratch: &ScratchStore,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::on_tokio::{Keys, open_bucket};
 use crate::platform::bucket::Bucket;
 
-/// Where a cluster archives its log and its bases: see [`archive`](crate::archive). Give every member the same settings.
+/// Where a cluster archives its log and its bases: see [`archive`](crate::archive). All members need the same.
 ///
 /// The URL is `s3://bucket/prefix` or `file:///directory`. A directory must be shared by all members, or each leader
 /// starts an archive of its own. The endpoint, the region and the credentials for S3 come from the variables and files
@@ -19,7 +19,8 @@ use crate::platform::bucket::Bucket;
 ///
 /// use quorate::{BackupConfig, NodeConfig};
 ///
-/// let mut backup = BackupConfig::new("s3://backups/prod", "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p");
+/// let public_key = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
+/// let mut backup = BackupConfig::new("s3://backups/prod", public_key);
 /// backup.retention = Duration::from_secs(30 * 24 * 60 * 60);
 /// NodeConfig::durable("n1", "data/n1").backup_to(backup);
 /// ```

@@ -60,7 +60,7 @@ pub(super) async fn check(setup: &Arc<Setup>, world: &World, calls: &[Call], log
     let recorder = Recorder::after(log, index);
     let served = async {
         restore(&machine, file, setup.plan.setup.sync_us_max, &mut rng).await?;
-        serve(setup, &machine, boot(&machine, recorder.clone()).await?, &mut rng).await
+        serve(setup, &machine, boot(&machine, NAME, recorder.clone()).await?, &mut rng).await
     };
     let served = served.await;
     machine.kill();
@@ -90,7 +90,7 @@ async fn restore(machine: &Machine, file: &[u8], sync_us_max: u64, rng: &mut Spl
     let attempt = || {
         let backup = stream::iter(pieces.clone().into_iter().map(Ok));
         machine.boot(move |platform| async move {
-            restore_on(&DynDisk::new(platform.disk().clone()), &config(), layout, backup).await
+            restore_on(&DynDisk::new(platform.disk().clone()), &config(NAME), layout, backup).await
         })
     };
     let is_second = rng.chance(500);
@@ -109,9 +109,13 @@ async fn restore(machine: &Machine, file: &[u8], sync_us_max: u64, rng: &mut Spl
     Ok(())
 }
 
-pub(super) async fn boot(machine: &Machine, recorder: Recorder) -> Result<Node<SimPlatform>, String> {
-    let process = machine.boot(|platform| async move {
-        let node = start(platform, config(), Arc::new(recorder)).await.map_err(|error| error.to_string())?;
+pub(super) async fn boot(
+    machine: &Machine,
+    name: &'static str,
+    recorder: Recorder,
+) -> Result<Node<SimPlatform>, String> {
+    let process = machine.boot(move |platform| async move {
+        let node = start(platform, config(name), Arc::new(recorder)).await.map_err(|error| error.to_string())?;
         // The node upgrades a cluster of an older version.
         while node.health().ready.is_err() || node.machine_version() < Kv.version() {
             SimRuntime::sleep(Duration::from_millis(20)).await;
@@ -158,9 +162,9 @@ async fn serve(
     Ok((calls.iter().flat_map(|log| log.calls().clone()).collect(), raft))
 }
 
-pub(super) fn config() -> NodeConfig {
-    let addr = format!("{NAME}:2380");
-    let mut config = NodeConfig::durable(NAME, "/data").listen(&addr).advertise(&addr);
+pub(super) fn config(name: &str) -> NodeConfig {
+    let addr = format!("{name}:2380");
+    let mut config = NodeConfig::durable(name, "/data").listen(&addr).advertise(&addr);
     // Small, since a simulated disk is in memory.
     config.reserve_bytes = 1 << 20;
     config.log.options.segment_bytes = 64 << 10;

@@ -52,7 +52,7 @@ impl Archiver {
         }
     }
 
-    /// `None` unless this node leads, and has listed its timeline.
+    /// `None` unless this node leads, has listed its timeline, and can upload its log.
     fn maintenance(&self) -> Option<Maintenance> {
         let term = self.ctx.leader_term()?;
         let view = self.ctx.store.view();
@@ -63,9 +63,14 @@ impl Archiver {
         let listed = state.listed.as_ref().filter(|listed| listed.term == term)?;
         listed.head.next_index()?;
         let is_base_due = listed.head.is_base_due(now.wall, view.membership().membership.machine_version());
+        let errors = &mut lock(&self.stats).errors;
         if !is_base_due {
             // The upload of another leader has made the failed one unnecessary.
-            lock(&self.stats).errors.remove(&Activity::Base);
+            errors.remove(&Activity::Base);
+        }
+        // The small uploads of the log are the cheaper way to learn that the bucket works again.
+        if errors.contains_key(&Activity::Log) {
+            return None;
         }
         let oldest_needed = listed.head.oldest_needed(now, self.config.retention);
         Some(Maintenance { timeline: listed.timeline, is_base_due, oldest_needed })
@@ -92,7 +97,11 @@ impl Archiver {
         let blocks = BaseBlocks { parts: SnapshotParts::new((manifest, chunks)), encoder: Some(encoder) };
         let job = self.ctx.store.background_job(BackgroundKind::Backup);
         let body = stream::iter([Ok(start)]).chain(stream::try_unfold((blocks, job), next_block));
-        let upload = self.put(ObjectName::Base(timeline, name), body.boxed());
+        let upload = async {
+            // A base that is ahead of the log would look like the end of a gap.
+            self.upload_log_up_to(name.point.index).await?;
+            self.put(ObjectName::Base(timeline, name), body.boxed()).await
+        };
         let bytes = match Runtime::select2(Box::pin(upload), Box::pin(self.base_is_too_costly())).await {
             Select2::First(uploaded) => uploaded?,
             Select2::Second(why) => return Err(io::Error::other(why)),

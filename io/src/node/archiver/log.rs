@@ -53,11 +53,13 @@ impl Archiver {
             } else if let Some(upload) = self.due_upload(&history) {
                 with_timeout(self.upload_log(upload, &mut history)).await
             } else {
+                // A gap may have taken the entries whose upload has failed.
+                lock(&self.stats).errors.remove(&Activity::Log);
                 Runtime::sleep(POLL_INTERVAL).await;
                 continue;
             };
-            // A listing does not show that uploads work again, and a former leader's errors do not matter.
-            if (is_listed || result.is_err()) && self.ctx.leader_term() == Some(term) {
+            // The errors of a former leader do not matter.
+            if self.ctx.leader_term() == Some(term) {
                 self.report(Activity::Log, &result);
             }
             backoff.record(&result);
@@ -89,7 +91,7 @@ impl Archiver {
             }
         }
         let is_time = history.uploaded_at.is_none_or(|at| at.elapsed() >= self.config.interval);
-        let is_due = is_full || is_time || self.is_flushing.load(Ordering::Relaxed);
+        let is_due = is_full || is_time || state.marks.is_requested(first);
         (is_due && !marks.is_empty()).then_some(LogUpload { timeline: listed.timeline, first, marks })
     }
 

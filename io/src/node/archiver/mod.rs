@@ -18,7 +18,6 @@ mod retention;
 mod status;
 
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -50,8 +49,6 @@ pub(crate) struct Archiver {
     config: BackupConfig,
     bucket: Arc<dyn Bucket>,
     started: Moment,
-    /// Whether the log is uploaded without waiting for the interval.
-    is_flushing: AtomicBool,
     state: Mutex<ArchiverState>,
     stats: Mutex<ArchiverStats>,
 }
@@ -89,7 +86,6 @@ impl Archiver {
             bucket: config.bucket(),
             config,
             started: Moment::now(),
-            is_flushing: AtomicBool::new(false),
             state: Mutex::default(),
             stats: Mutex::default(),
         }))
@@ -102,17 +98,23 @@ impl Archiver {
 
     /// Tries for a moment to upload the last writes, if no other node has taken over.
     pub(crate) async fn flush(&self) {
-        self.is_flushing.store(true, Ordering::Relaxed);
-        let applied = self.ctx.store.applied().map(|last| last.index);
-        let flushed = async {
-            while self.ctx.is_leader() && lock(&self.state).marks.archived() < applied {
-                Runtime::sleep(POLL_INTERVAL).await;
-            }
-        };
-        let flushed = Runtime::timeout(ARCHIVER.flush_timeout.get(), flushed).await;
-        if ARCHIVER.flush_timeout.record(flushed.is_err()) {
+        let Some(applied) = self.ctx.store.applied().filter(|_| self.ctx.is_leader()) else { return };
+        let flushed = Runtime::timeout(ARCHIVER.flush_timeout.get(), self.upload_log_up_to(applied.index)).await;
+        if ARCHIVER.flush_timeout.record(!matches!(flushed, Ok(Ok(())))) {
             tracing::warn!("the last writes are not archived yet; the next leader uploads them");
         }
+    }
+
+    /// Has the log up to an applied entry uploaded without delay, and waits for that.
+    async fn upload_log_up_to(&self, index: u64) -> io::Result<()> {
+        lock(&self.state).marks.request(index);
+        while lock(&self.state).listed.as_ref().and_then(|listed| listed.head.next_index()) <= Some(index) {
+            if !self.ctx.is_leader() || lock(&self.stats).errors.contains_key(&Activity::Log) {
+                return Err(io::Error::other("the log before it is not archived"));
+            }
+            Runtime::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// Calls `change` with the head of the timeline, if this node still has it.

@@ -157,8 +157,8 @@ impl LogCompactor {
         Ok(Some(up_to))
     }
 
-    /// The first entry that is not archived. Every node keeps it, because any may become the leader. A node that has yet
-    /// to learn of it keeps what it has.
+    /// The first entry that is not archived. Every node keeps it, because any may become the leader. A node that has
+    /// yet to learn of it keeps what it has.
     fn needed_for_archive(&self, purged: Option<u64>) -> Option<u64> {
         self.ctx.config.backup.as_ref()?;
         lock(&self.ctx.archive_position).next_upload.or(Some(purged.map_or(0, |last| last + 1)))

@@ -72,8 +72,8 @@ impl ArchivedRun<'_> {
             let command = applied.commands.get(applied.commands.partition_point(|it| it.at.index < at.index));
             let tick = applied.ticks.get(applied.ticks.partition_point(|(id, _)| id.index < at.index));
             let later = command.map(|command| command.at).into_iter().chain(tick.map(|(id, _)| *id));
-            // Blank entries and duplicates reach no state machine, but no committed entry has a higher term than a later
-            // one, or a lower term than an earlier one.
+            // Blank entries and duplicates reach no state machine, but no committed entry has a higher term than a
+            // later one, or a lower term than an earlier one.
             let is_overwritten =
                 later.into_iter().any(|id| if id.index == at.index { id != at } else { id.term < at.term })
                     || self.model.steps[self.model.at_index(at.index)].term > at.term;

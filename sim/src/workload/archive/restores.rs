@@ -27,6 +27,8 @@ const RESTORES: &str = "an archive restores every point that it lists";
 const EQUALS_MODEL: &str = "a restored state is the one that the cluster had at the target";
 const NEVER_REPEATS: &str = "revisions and fencing tokens do not repeat after restores";
 
+/// The name of the machine that restores.
+const NAME: &str = "replayed";
 /// A restore to a time promises the writes until a second before it. A node may learn of a write this much later.
 const LAG_NS_MAX: u64 = 4_000_000_000;
 const SECOND_RESTORE_PER_MILLE: u32 = 200;
@@ -41,7 +43,7 @@ pub(super) fn wall_time(global_ns: u64) -> Timestamp {
 
 impl ArchivedRun<'_> {
     pub(super) async fn check_restores(&self, world: &World, coverage: &mut Coverage) -> Result<(), Violation> {
-        let machine = world.machine("replay");
+        let machine = world.machine(NAME);
         let checked = self.check_restores_on(&machine, coverage).await;
         machine.kill();
         // Lets the tasks of the process end.
@@ -147,11 +149,11 @@ impl ArchivedRun<'_> {
         for target in [Target::Newest, earlier] {
             machine.wipe();
             let restore =
-                move |archive: Archive| async move { archive.restore(&config(), any_version(), target).await };
+                move |archive: Archive| async move { archive.restore(&config(NAME), any_version(), target).await };
             self.on(machine, restore).await.map_err(|error| failed(target, &error))?;
             // A restore that has returned is durable.
             machine.power_loss();
-            let node = boot(machine, any_version()).await.map_err(|why| Violation::new(RESTORES, why, []))?;
+            let node = boot(machine, NAME, any_version()).await.map_err(|why| Violation::new(RESTORES, why, []))?;
             let view = node.store().view();
             let mut rows = view.query(|state| rows_of(state)).expect("this disk has no faults");
             if quorate_kv::keeps_history(&rows) {
