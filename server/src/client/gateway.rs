@@ -24,6 +24,8 @@ pub(super) fn to_problem(response: RestResponse) -> RestResponse {
         _ if text.starts_with("too many logins") => (429, "too-many-logins", "too many authentication attempts failed"),
         _ if is(&KvError::Compacted) => (410, "compacted", text),
         _ if is(&KvError::FutureRevision) => (400, "future-revision", text),
+        _ if is(&KvError::LeaseNotFound) => (404, "lease-not-found", text),
+        _ if text == "request is too large" || text.ends_with("bytes of JSON at most") => (413, "too-large", text),
         _ if is(&KvError::NoSpace) => (507, "disk-full", "a disk is full; see `quorate status`"),
         _ if text.starts_with("not defragmented: ") => (409, "conflict", text),
         _ if NOT_APPLIED.contains(&text) => (503, "not-ready", text),

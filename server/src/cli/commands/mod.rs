@@ -23,6 +23,7 @@ mod repair;
 mod repair_report;
 pub(crate) mod request;
 pub(crate) mod restore;
+mod revert;
 mod status;
 mod tls;
 mod verify;

@@ -19,6 +19,7 @@ use super::manual::{CommandBuilder, Completions, ManPages};
 use super::migrate::Migrate;
 use super::ready::Ready;
 use super::repair::Repair;
+use super::revert::Revert;
 use super::status::Status;
 use super::tls::{self, TlsCmd};
 use super::verify::Verify;
@@ -81,6 +82,8 @@ pub(crate) enum AdminCmd {
     Verify(Verify),
     /// Salvage what is readable in the data directory of a stopped node into a backup, and list what is lost
     Repair(Repair),
+    /// Take the keys with a prefix back to an earlier revision or time, while the cluster runs
+    Revert(Revert),
     /// Print a shell completion script
     Completions(Completions),
     /// Write the man pages to a directory
@@ -120,6 +123,7 @@ impl Request {
             AdminCmd::LockGuard(command) => return command.run().await,
             AdminCmd::Verify(command) => return command.run(console).await,
             AdminCmd::Repair(command) => return command.run(console).await,
+            AdminCmd::Revert(command) => return command.run(console).await,
             AdminCmd::Migrate(command) => return command.run(console).await,
             AdminCmd::Status(command) => return command.run(console).await,
             AdminCmd::Member(command) => return command.run(console).await,

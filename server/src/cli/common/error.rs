@@ -48,7 +48,7 @@ pub(crate) mod code {
     pub(crate) const FORBIDDEN: u8 = 27;
     /// The TLS handshake failed, or a certificate is invalid. Nothing was changed.
     pub(crate) const TLS: u8 = 28;
-    /// `quorate repair` has written a backup that lacks lost data.
+    /// `quorate repair` has written a backup that lacks lost data, or `quorate revert` has skipped keys.
     pub(crate) const INCOMPLETE: u8 = 29;
 }
 

@@ -30,6 +30,7 @@ const USES: &[(&str, &str)] = &[
     ("lease revoke", "$lease"),
     ("lock", r#"l --holder "$c0" -- quorate lock l --show -o json"#),
     ("del", r#""k$c0""#),
+    ("revert", "--prefix k --to-revision 2 --yes"),
     ("status", ""),
     ("ready", ""),
     ("quota", "--size 1GiB"),

@@ -7,6 +7,7 @@ mod keys;
 mod lock;
 mod maintenance;
 mod repair;
+mod revert;
 mod shell;
 mod tls;
 mod users;

@@ -14,17 +14,18 @@ const CELL_CHARS_MAX: usize = 100;
 /// A key-value pair, or an event.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct KvItem {
+pub(crate) struct KvItem {
     /// For an event: `put` or `delete`.
     #[serde(rename = "type")]
     pub(super) kind: String,
     /// Percent-encoded.
-    pub(super) key: String,
+    pub(crate) key: String,
     #[serde(deserialize_with = "present")]
     value: Option<Box<RawValue>>,
     value_base64: Option<String>,
     pub(super) create_revision: u64,
-    pub(super) mod_revision: u64,
+    pub(crate) mod_revision: u64,
+    pub(crate) lease: Option<String>,
     pub(super) prev: Option<Box<KvItem>>,
 }
 
@@ -35,7 +36,7 @@ fn present<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Box<RawValue>>, 
 
 impl KvItem {
     /// Empty if the item has no value.
-    pub(super) fn value(&self) -> Vec<u8> {
+    pub(crate) fn value(&self) -> Vec<u8> {
         let decoded = || BASE64_STANDARD.decode(self.value_base64.as_deref()?).ok();
         decoded().or_else(|| self.value.as_ref().map(|json| json.get().into())).unwrap_or_default()
     }

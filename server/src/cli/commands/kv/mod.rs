@@ -11,7 +11,7 @@ pub(super) mod lease;
 mod list;
 mod put;
 mod resume;
-mod txn;
+pub(super) mod txn;
 mod watch;
 
 use clap::Subcommand;

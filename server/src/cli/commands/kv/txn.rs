@@ -35,16 +35,16 @@ pub(crate) struct Txn {
 }
 
 #[derive(Deserialize)]
-pub(super) struct TxnOutput {
+pub(crate) struct TxnOutput {
     pub(super) revision: u64,
     pub(super) succeeded: bool,
     #[serde(default)]
-    pub(super) results: Vec<TxnOpOutput>,
+    pub(crate) results: Vec<TxnOpOutput>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum TxnOpOutput {
+pub(crate) enum TxnOpOutput {
     Get { items: Vec<KvItem>, count: u64 },
     Put {},
     Delete { count: u64 },
@@ -95,7 +95,7 @@ impl TxnOutput {
 }
 
 impl TxnOpOutput {
-    pub(super) fn items(&self) -> &[KvItem] {
+    pub(crate) fn items(&self) -> &[KvItem] {
         if let Self::Get { items, .. } = self { items } else { &[] }
     }
 }

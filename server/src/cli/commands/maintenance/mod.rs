@@ -4,7 +4,7 @@ mod alarm;
 mod compact;
 mod defrag;
 mod quota;
-mod retention;
+pub(super) mod retention;
 mod scrub;
 mod values;
 

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::values::{age_limit, age_limit_text, read_or_change, size_limit, size_limit_text};
 use crate::cli::common::{ClientArgs, CmdResult, Console, Report, table};
 
-pub(super) const HISTORY: &str = "/cluster/history";
+pub(crate) const HISTORY: &str = "/cluster/history";
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:
@@ -27,8 +27,8 @@ pub(crate) struct RetentionCmd {
 
 /// The response of [`HISTORY`].
 #[derive(Deserialize, Serialize)]
-pub(super) struct HistoryRange {
-    pub(super) revision: u64,
+pub(crate) struct HistoryRange {
+    pub(crate) revision: u64,
     /// The oldest readable revision; `None` if the store keeps no history yet.
     pub(super) begins: Option<u64>,
     keep_seconds: u64,
@@ -50,7 +50,7 @@ impl RetentionCmd {
 }
 
 impl HistoryRange {
-    pub(super) fn revisions(&self) -> String {
+    pub(crate) fn revisions(&self) -> String {
         match self.begins {
             Some(begins) => format!("revisions {begins} to {}", self.revision),
             None => format!("only the current revision, {}", self.revision),
