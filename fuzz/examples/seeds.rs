@@ -323,7 +323,24 @@ fn etcd_files() {
     }
 }
 
+fn archives() {
+    let timeline = "00001-00000000000000ab-00000";
+    let base = format!("{timeline}/base/00000000000000000003-r30-t3000-c3-v8");
+    let log = format!("{timeline}/log/00000000000000000009-00000000000000000004-r90-t9000-x0000beef");
+    write("archive", "names", format!("{base}\n{log}\nrestores/00001-r1000000030\n"));
+    write("archive", "time", "2027-01-01 10:30:00.5+01:00");
+    let mut block = Vec::new();
+    for entry in entries() {
+        quorate_core::archive::encode_entry(entry, &mut block);
+    }
+    write("archive", "entries", block);
+    for step in [1u8, 3, 7, 11, 29] {
+        write("archive", &format!("listing-{step}"), (11..90u8).map(|at| at.wrapping_mul(step)).collect::<Vec<_>>());
+    }
+}
+
 fn main() {
+    archives();
     messages();
     frames();
     snapshots();

@@ -3,6 +3,7 @@
 //! `cargo fuzz run <target>` calls them with libFuzzer's inputs. `tests/e2e/tests/fuzz_corpus.rs` includes this file
 //! and calls them with the committed corpus, so that `cargo test` replays what a fuzzer once found.
 
+mod archive;
 mod codec;
 mod disk;
 mod etcd;
@@ -14,6 +15,7 @@ mod log;
 mod snapshot;
 mod store_file;
 
+pub use archive::archive;
 pub use codec::{frame, message};
 pub use etcd::etcd_request;
 pub use etcd_files::etcd_files;
@@ -27,11 +29,12 @@ pub use store_file::store_file;
 pub type Target = fn(&[u8]);
 
 /// Every target, by the name of its folder in `corpus/`.
-pub const TARGETS: [(&str, Target); 9] = [
+pub const TARGETS: [(&str, Target); 10] = [
     ("frame", frame),
     ("message", message),
     ("log_recovery", log_recovery),
     ("snapshot", snapshot),
+    ("archive", archive),
     ("store_file", store_file),
     ("kv_command", kv_command),
     ("etcd_request", etcd_request),

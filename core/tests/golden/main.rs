@@ -470,3 +470,33 @@ fn store_index() {
     let usage = FileUsage { index_bytes: 1_234, live_bytes: [(FileId::first_of(3), 5), (file, 300)].into() };
     assert_eq!(FileUsage::decode(&golden("store-usage-v2", &usage.encode())), Some(usage));
 }
+
+#[test]
+fn archive_objects() {
+    use quorate_core::archive::{
+        Header, Mark, ObjectDecoder, ObjectEncoder, ObjectName, ObjectPart, Timestamp, decode_entries, encode_entry,
+    };
+
+    let texts = [
+        "00001-00000000000000ab-00002/log/00000000000000000004-00000000000000000004-r90-t9000-x0000beef",
+        "00001-00000000000000ab-00002/base/00000000000000000003-r30-t3000-c3-v8",
+        "restores/00001-r1000000030",
+    ];
+    let names = texts.map(|text| ObjectName::parse(text).expect("it is a name of format 1"));
+    let ObjectName::Log(_, log) = names[0] else { panic!("{names:?}") };
+    let since = Timestamp::from_unix_millis(8_900);
+    let marks = vec![Mark { point: log.last, since, digest: quorate_core::Digest::from_number(0xd1_6e57) }];
+    let command = Bytes::from_static(&[b'a'; 64]).into();
+    let entry = Entry { log_id: LogId::new(2, 4), payload: Payload::Command(command) };
+    let mut block = Vec::new();
+    encode_entry(entry.clone(), &mut block);
+    let (mut encoder, start) = ObjectEncoder::start(names[0], &marks);
+    let bytes = [start, encoder.block(&block), encoder.finish()].concat();
+
+    let mut decoder = ObjectDecoder::new(names[0]);
+    decoder.push(&golden("archive-log-v1", &bytes));
+    assert_eq!(decoder.next_part(), Ok(Some(ObjectPart::Header(Header { marks }))));
+    let Ok(Some(ObjectPart::Data(block))) = decoder.next_part() else { panic!("the object has a block") };
+    assert_eq!(decode_entries(&block, 4), Ok(vec![entry]));
+    assert_eq!((decoder.next_part(), decoder.finish()), (Ok(None), Ok(())));
+}

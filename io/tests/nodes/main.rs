@@ -7,6 +7,8 @@
     reason = "tests on real files, real sockets, real time"
 )]
 
+#[cfg(feature = "backup")]
+mod archive;
 mod backup;
 mod bootstrap;
 mod common;

@@ -397,6 +397,27 @@ fn a_new_cluster_id_bumps_the_revision() {
     assert_eq!(events(&state, far + 4, 0).expect("it is new").events.len(), 1);
 }
 
+/// After a second restore to an earlier point, the first restored cluster has used revisions far above this state's.
+#[test]
+fn a_restore_from_an_archive_jumps_past_the_revisions_of_all_clusters() {
+    let used = 5 * SKIPPED_BY_NEW_CLUSTER;
+    let context = Context::new(LogId::new(1, 1)).as_version(Kv.version());
+    let claim = |state: &mut State, cluster| drop(Kv.apply(&context, &KvCommand::Init { cluster }.encode(), state));
+    for has_history in [true, false] {
+        let mut state = State::new();
+        if has_history {
+            claim(&mut state, 7);
+        }
+        let skip = Kv.archive_revisions().expect("the store has revisions").skip_past(&state, used);
+        state.extend(skip.rows);
+        if has_history {
+            assert_eq!(revision(&state), 1, "the history stays readable until a cluster claims it");
+            claim(&mut state, 8);
+        }
+        assert_eq!([skip.first_revision, revision(&state)], [used + SKIPPED_BY_NEW_CLUSTER; 2]);
+    }
+}
+
 /// Otherwise a lock would reissue the fencing tokens that the lost cluster issued after the backup.
 #[test]
 fn a_restore_bumps_the_revision_even_without_a_history() {

@@ -1,5 +1,6 @@
 //! The commands for keys, watches, leases, locks, certificates and users, as real processes against real nodes.
 
+mod archive;
 mod conventions;
 mod counter;
 mod every_command;

@@ -2,16 +2,21 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use e2e::{Cluster, DEADLINE, Process, eventually, output, quorate};
 
 /// Three nodes with timeouts long enough to keep their leader while many short processes compete for the CPU.
 pub fn three_nodes(test: &str) -> Cluster {
+    three_nodes_with(test, |_| Vec::new())
+}
+
+/// As [`three_nodes`], with more flags, which may depend on the test's directory.
+pub fn three_nodes_with(test: &str, more_flags: impl FnOnce(&Path) -> Vec<String>) -> Cluster {
     let mut cluster = Cluster::new(test, 3);
     let flags = "--heartbeat-ms 200 --election-timeout-min-ms 1200 --election-timeout-max-ms 1800";
-    cluster.flags = flags.split(' ').map(str::to_owned).collect();
+    cluster.flags = flags.split(' ').map(str::to_owned).chain(more_flags(cluster.directory().path())).collect();
     for node in 0..3 {
         cluster.start(node);
     }
