@@ -9,7 +9,7 @@ step_prepare() {
         # Some tests trace the system calls of a real node, or give each node its own address.
         strace strace ip iproute2
         # The documented commands are run verbatim.
-        curl curl jq jq ps procps openssl openssl script bsdutils
+        curl curl jq jq ps procps openssl openssl script bsdutils age-keygen age
         # Some tests create their own file systems for data directories.
         mkfs.ext4 e2fsprogs mkfs.xfs xfsprogs mkfs.btrfs btrfs-progs
         # make builds the container image.
@@ -307,6 +307,12 @@ step_degradation() {
 
 step_repair() {
     with_release tests/bench/repair/run
+}
+
+step_backup() {
+    need age-keygen age
+    with_release tests/bench/backup/run
+    with_release tests/compat/kubernetes/disaster
 }
 
 # Tests that are ignored because they take minutes. They run one at a time, because each can saturate two cores or the

@@ -177,7 +177,7 @@ impl KubernetesLoad {
     }
 
     fn put(&self, number: usize) -> RequestOp {
-        let mut value = vec![b'x'; self.bench.value_bytes as usize];
+        let mut value = self.bench.binary_value();
         value[..8].copy_from_slice(&(self.started.elapsed().as_micros() as u64).to_le_bytes());
         let key = self.bench.key(number as u64).into();
         Request::Put(PutRequest { key, value: value.into(), ..PutRequest::default() }).into()

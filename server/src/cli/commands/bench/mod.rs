@@ -60,6 +60,9 @@ pub struct Bench {
     /// Size of a value, in bytes; with --load rest it is a JSON string
     #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = value_parser!(u32).range(2..=(64 << 20)))]
     value_bytes: u32,
+    /// With etcd's API: random values, which an archive cannot compress
+    #[arg(long)]
+    random_values: bool,
     /// With --load kubernetes: updates per second, instead of as many as possible
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     rate: Option<u32>,
@@ -173,6 +176,15 @@ impl Bench {
 
     fn key(&self, number: u64) -> String {
         format!("{PREFIX}{number:0width$}", width = self.key_bytes as usize - PREFIX.len())
+    }
+
+    /// A value for etcd's API.
+    fn binary_value(&self) -> Vec<u8> {
+        let mut value = vec![b'x'; self.value_bytes as usize];
+        if self.random_values {
+            rand::fill(&mut value[..]);
+        }
+        value
     }
 
     fn value(&self) -> String {

@@ -47,6 +47,9 @@ impl PutClient {
     }
 
     pub(super) async fn put(&mut self) -> RpcResult<()> {
+        if self.bench.random_values {
+            self.writer.request.value = self.bench.binary_value().into();
+        }
         let number = self.rng.random_range(0..self.bench.keys);
         self.writer.request.key = self.bench.key(number).into();
         self.writer.put().await
@@ -94,7 +97,7 @@ impl KeyWriter {
     /// Writes the key with this number once.
     pub(super) async fn create(bench: &Bench, number: u64, connection: BenchConnection) -> RpcResult<Self> {
         let key = bench.key(number).into();
-        let value = vec![b'x'; bench.value_bytes as usize].into();
+        let value = bench.binary_value().into();
         let request = PutRequest { key, value, ..PutRequest::default() };
         let mut writer = Self { connection, request, revision: 0 };
         with_timeout(writer.put()).await?;
