@@ -189,7 +189,7 @@ impl Invocation {
                 admin(AdminCmd::ListArchive(ListArchive { url, output: output.format }))
             }
             Some(CliCommand::Backup { file, url, .. }) if url.is_some() || archive_url(&file).is_some() => {
-                let why = "write `quorate backup FILE` or `quorate backup list URL`; nodes write to an archive with --backup-to";
+                let why = "write `quorate backup FILE` or `quorate backup list URL`; a node archives with --backup-to";
                 return Err(ConfigError::Usage(why.to_owned()));
             }
             Some(CliCommand::Backup {

@@ -58,8 +58,8 @@ impl RestoreOptions {
         } else if is_archive && self.keep_revisions {
             "--keep-revisions needs an etcd snapshot, not an archive"
         } else if !is_archive && needs_archive {
-            "a backup file has only one state; --to-revision, --to-time, --to-file, --timeline and --ignore-digests need \
-             the URL of an archive, such as file:///mnt/backups"
+            "a backup file has only one state; --to-revision, --to-time, --to-file, --timeline and --ignore-digests \
+             need the URL of an archive, such as file:///mnt/backups"
         } else {
             return Ok(());
         };

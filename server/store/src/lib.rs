@@ -70,8 +70,8 @@ mod tuning;
 mod util;
 
 pub use quorate::{
-    Bytes, ClusterStatus, Fence, Health, InitialState, MemberError, NewMember, NodeConfig, NodeId, PeerMode, PeerToken,
-    Reason, RestoreError, Restored, StartError, StopError, Storage, Timing, TlsFiles,
+    BackupConfig, Bytes, ClusterStatus, Fence, Health, InitialState, MemberError, NewMember, NodeConfig, NodeId,
+    PeerMode, PeerToken, Reason, RestoreError, Restored, StartError, StopError, Storage, Timing, TlsFiles,
 };
 pub use quorate_kv::Retention;
 

@@ -9,7 +9,7 @@ use quorate_store::inside::util::comma_list::{CommaList, items};
 use crate::config::{ConfigError, ConfigResult};
 use crate::duration::duration;
 
-/// The range of `--backup-interval`. The leader looks for work at the shortest; the WAL holds far less than the longest.
+/// The range of `--backup-interval`. The shortest is that at which the leader looks for work.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
 
