@@ -1,6 +1,7 @@
 //! Runs the commands of every page, each page on its own cluster.
 
 use std::panic::catch_unwind;
+use std::process::Command;
 use std::sync::Mutex;
 use std::thread;
 
@@ -35,6 +36,11 @@ fn commands_work_as_documented() {
     let mut pages = manual();
     pages.retain(|path, page| path.contains(&filter) && blocks(page).iter().any(is_runnable));
     assert!(!pages.is_empty(), "no page with commands matches {filter:?}");
+
+    if Command::new("age-keygen").arg("--version").output().is_err() {
+        e2e::skip("the pages that create a key need age-keygen");
+        pages.retain(|_, page| !page.contains("age-keygen -o"));
+    }
 
     let queue = Mutex::new(pages.iter());
     let next = || queue.lock().expect("no thread panics while it holds the lock").next();
