@@ -13,7 +13,7 @@ pub(crate) struct ArchiveFlags {
     identity: Vec<PathBuf>,
     /// For an archive: the timeline, if several could be meant; see `quorate backup list`
     #[arg(long, value_name = "ID")]
-    timeline: Option<TimelineId>,
+    pub(crate) timeline: Option<TimelineId>,
     /// For an archive: continue even if the replayed state differs from the one that the cluster had
     #[arg(long)]
     ignore_digests: bool,

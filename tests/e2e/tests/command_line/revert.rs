@@ -213,4 +213,46 @@ fn an_unusable_target_is_an_error() {
     sh.fails("quorate revert --prefix '' --to-revision 1 --yes", 2, "empty");
     sh.fails("quorate revert --to-revision 1 --yes", 2, "--all");
     sh.fails("quorate revert --all --yes", 2, "--to-revision");
+    sh.fails("quorate revert --all --to-time yesterday --yes", 2, "--to-time");
+    sh.fails("quorate revert --all --to-time 2027-01-01T09:30:00Z --yes", 2, "--to-revision; --from");
+}
+
+#[test]
+fn the_archive_has_compacted_revisions_and_times() {
+    let mut cluster = Cluster::new("cli-revert-archive", 1);
+    let url = format!("file://{}", cluster.directory().path().join("archive").display());
+    let flags = ["--backup-to", &url, "--backup-unencrypted", "--backup-interval=100ms"];
+    cluster.flags = flags.map(str::to_owned).into();
+    cluster.start(0);
+    let sh = Shell::of(&cluster).with(&format!("export QUORATE_BACKUP_TO={url} TMPDIR=scratch; mkdir -p scratch"));
+    sh.wait_ok(&format!("quorate backup list {url}"));
+    // More than one page.
+    let mut client = Client::new(cluster.nodes[0].api_port, e2e::DEADLINE);
+    for batch in 0..11 {
+        let put = |at| json!({ "put": { "key": format!("a/{batch}/{at}"), "value_base64": "/wA=" } });
+        post(&mut client, "/txn", &json!({ "then": Vec::from_iter((0..100).map(put)) }));
+    }
+    let earlier = revision(&sh);
+    let checksum = "quorate list a/ -o json | sed 's/,.create_revision.*//' | cksum";
+    let before = sh.ok(checksum);
+    // The state at a time has every write until a second earlier.
+    let time = sh.ok("sleep 1.1; date -u +%FT%T.%3NZ");
+    sh.ok("quorate del a/ --prefix");
+    let by_time = format!("--prefix a/ --to-time {time} --yes");
+    sh.wait_ok(&format!("quorate revert {by_time} --dry-run"));
+    assert_eq!(revert(&sh, &by_time, 0)["to_revision"], earlier);
+
+    for flags in [&by_time, &format!("--prefix a/ --to-revision {earlier} --yes")] {
+        sh.ok("quorate del a/ --prefix; quorate put a/new 1; quorate compact now");
+        assert_eq!(revert(&sh, flags, 0)["reverted"], 1101);
+        assert_eq!(sh.ok(checksum), before);
+    }
+    assert_eq!(sh.ok("ls -A scratch"), "");
+
+    let (_other, other, _) = one_node("cli-revert-other");
+    let foreign = format!("quorate revert {by_time} --from {url}");
+    other.fails(&foreign, 1, "add --timeline");
+    let error = other.run(&foreign).err;
+    let timeline = error.split_whitespace().last().expect("the error ends with the timeline");
+    assert_eq!(other.ok(&format!("{foreign} --timeline {timeline} -o raw")), "1100");
 }

@@ -8,6 +8,7 @@ use quorate_store::inside::responses::lease_id;
 use quorate_store::inside::util::percent;
 use serde::Deserialize;
 
+use super::archived::ArchivedState;
 use crate::cli::commands::kv::item::{KvItem, key_bytes};
 use crate::cli::common::{AdminError, ClusterClient, CmdResult, code};
 use crate::client::RestRequest;
@@ -20,6 +21,7 @@ pub(super) enum KeySource {
     Current(ClusterClient),
     /// The cluster's MVCC history at a revision.
     History(ClusterClient, u64),
+    Archive(Box<ArchivedState>),
 }
 
 pub(super) struct KeyCursor {
@@ -28,11 +30,11 @@ pub(super) struct KeyCursor {
     page: KeyPage,
 }
 
-pub(super) struct KeyPage {
-    pub(super) revision: u64,
-    pub(super) kvs: VecDeque<KeyValue>,
+struct KeyPage {
+    revision: u64,
+    kvs: VecDeque<KeyValue>,
     /// The key after which the next page begins; `None` on the last page.
-    pub(super) next: Option<Bytes>,
+    next: Option<Bytes>,
 }
 
 /// The response of `GET /kv`.
@@ -73,6 +75,12 @@ impl KeySource {
         let after = previous.and_then(|page| page.next.as_ref());
         match self {
             Self::History(cluster, revision) => list(cluster, prefix, after, Some(*revision)).await,
+            Self::Archive(state) => {
+                // The read blocks, and a signal can end the command only while it yields.
+                tokio::task::yield_now().await;
+                let page = state.page(prefix, after)?;
+                Ok(KeyPage { revision: state.revision(), kvs: page.kvs.into(), next: page.next })
+            }
             Self::Current(cluster) => match list(cluster, prefix, after, previous.map(|page| page.revision)).await {
                 // Each write has its own guard, so the remaining keys may come from a later revision.
                 Err(error) if error.exit_code() == code::COMPACTED => list(cluster, prefix, after, None).await,

@@ -1,9 +1,10 @@
 //! `quorate revert`: takes the keys with a prefix back to an earlier revision, while the cluster runs.
 //!
-//! The command first computes the whole difference (`diff`), and keeps it in a temporary file (`spool`). After the
-//! confirmation it writes exactly that difference (`writer`). Each write is guarded by the `mod_revision` that the
-//! difference saw, so it never overwrites a later change.
+//! The command finds the earlier state (`target`), computes the whole difference (`diff`), and keeps it in a temporary
+//! file (`spool`). After the confirmation it writes exactly that difference (`writer`). Each write is guarded by the
+//! `mod_revision` that the difference saw, so it never overwrites a later change.
 
+mod archived;
 mod change;
 mod confirm;
 mod cursor;
@@ -11,32 +12,32 @@ mod diff;
 mod leases;
 mod report;
 mod spool;
+mod target;
 mod txn;
 mod writer;
 
-use clap::{ArgGroup, Args, value_parser};
+use clap::{ArgGroup, Args};
 
 use self::confirm::Confirmation;
-use self::cursor::KeySource;
 use self::diff::{DiffOptions, Difference};
+use self::target::RevertTarget;
 use self::writer::ChangeWriter;
 use super::kv::input;
 use super::kv::item::key_bytes;
-use super::maintenance::retention::{HISTORY, HistoryRange};
 use crate::cli::common::{
-    AdminError, ClientArgs, ClusterClient, CmdResult, Console, OutputFormat, bail, code, eprint_line, pluralize,
+    AdminError, ClientArgs, CmdResult, Console, OutputFormat, bail, code, eprint_line, pluralize,
 };
-use crate::client::RestRequest;
 
 #[derive(Clone, Debug, Args)]
 #[command(group = ArgGroup::new("keys").required(true))]
 #[command(after_help = "Examples:
   quorate revert --prefix config/ --to-revision 4100 --dry-run
   quorate revert --prefix /registry/ --to-revision 4100 --only-deleted
+  quorate revert --all --to-time '2027-01-01 09:30:00Z' --from s3://backups/prod --identity key.txt
 
 Exit codes:
   23  no node responded in time; run the command again to finish
-  24  the history no longer has the revision
+  24  the history no longer has the revision, and there is no archive
   29  some keys were skipped, and all others were reverted")]
 pub(crate) struct Revert {
     /// Revert the keys that begin with this
@@ -45,9 +46,8 @@ pub(crate) struct Revert {
     /// Revert all keys of the store
     #[arg(long, group = "keys")]
     all: bool,
-    /// Go back to the state at this revision
-    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
-    to_revision: u64,
+    #[command(flatten)]
+    target: RevertTarget,
     /// Only bring back deleted keys; leave all existing keys as they are
     #[arg(long)]
     only_deleted: bool,
@@ -68,7 +68,13 @@ impl Revert {
     pub(super) async fn run(self, console: &mut Console) -> CmdResult {
         let confirmation = if self.yes || self.dry_run { None } else { Some(Confirmation::open()?) };
         let mut cluster = self.args.cluster();
-        let Difference { mut report, changes } = self.difference(&mut cluster).await?;
+        let options = DiffOptions {
+            prefix: key_bytes(self.prefix.as_deref().unwrap_or_default()).into(),
+            only_deleted: self.only_deleted,
+            is_dry_run: self.dry_run,
+            listed_max: self.show,
+        };
+        let Difference { mut report, changes } = self.target.difference(&mut cluster, &options).await?;
         if self.dry_run {
             console.write(report.of_dry_run().render(self.args.output))?;
             return Ok(code::OK);
@@ -91,25 +97,5 @@ impl Revert {
         }
         console.write(report.of_writes().render(self.args.output))?;
         Ok(if report.skipped() == 0 { code::OK } else { code::INCOMPLETE })
-    }
-
-    async fn difference(&self, cluster: &mut ClusterClient) -> CmdResult<Difference> {
-        let revision = self.to_revision;
-        let history: HistoryRange = cluster.fetch(&RestRequest::get(HISTORY)).await?;
-        if revision > history.revision {
-            bail!("the store has not reached revision {revision}; it is at {}", history.revision);
-        }
-        let options = DiffOptions {
-            prefix: key_bytes(self.prefix.as_deref().unwrap_or_default()).into(),
-            only_deleted: self.only_deleted,
-            is_dry_run: self.dry_run,
-            listed_max: self.show,
-        };
-        match Difference::compute(cluster, KeySource::History(cluster.clone(), revision), &options).await {
-            Err(error) if error.exit_code() == code::COMPACTED => {}
-            result => return result,
-        }
-        let history: HistoryRange = cluster.fetch(&RestRequest::get(HISTORY)).await?;
-        bail!(code::COMPACTED, "revision {revision} is compacted: the store has {}", history.revisions())
     }
 }
