@@ -171,13 +171,51 @@ groups:
             Run `quorate usage`. Delete keys and run `quorate compact now`, or raise the quota with
             `quorate quota --size SIZE`.
 
+      # With continuous backup, the next three alerts replace this one.
       - alert: QuorateBackupOld
-        expr: time() - max by (job) (quorate_last_backup_timestamp_seconds) > 26 * 3600
+        expr: >-
+          time() - max by (job) (quorate_last_backup_timestamp_seconds) > 26 * 3600
+          unless on (job) quorate_backup_lag_seconds
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} has no backup from the last 26 hours."
           action: Run `quorate backup FILE` now. Then repair the job that should run it every day.
+
+      # A node without a leader does not learn of uploads.
+      - alert: QuorateBackupLags
+        expr: >-
+          max by (job) (
+          quorate_backup_lag_seconds > quorate_backup_interval_seconds + 300
+          and on (job, instance) quorate_has_leader == 1)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The archive of {{ $labels.job }} lacks the writes of the last {{ $value | humanizeDuration }}."
+          action: >-
+            Run `quorate status`, which shows the leader's error, or that it still uploads the first base. Until the
+            archive has caught up, make backups with `quorate backup FILE`.
+
+      # A failing base or deletion causes no lag, but the archive grows, and a restore replays ever more.
+      - alert: QuorateBackupFails
+        expr: sum by (job) (rate(quorate_backup_failures_total[15m])) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests to the archive of {{ $labels.job }} have kept failing for an hour."
+          action: Run `quorate status`, or read the leader's log. Check the bucket and the permissions of the nodes.
+
+      # A gap just after a start precedes the first scrape, so the counter does not increase.
+      - alert: QuorateBackupGap
+        expr: >-
+          max by (job) (
+          increase(quorate_backup_gaps_total[1h]) > 0
+          or (quorate_backup_gaps_total > 0
+          and on (job, instance) time() - process_start_time_seconds{job=~".*quorate.*"} < 3600))
+        labels: {severity: warning}
+        annotations:
+          summary: "The archive of {{ $labels.job }} got a gap within the last hour. Some states cannot be restored."
+          action: Run `quorate backup list URL`, and check that a new base follows the gap. The leader's log says why.
 
   - name: quorate-certificates
     rules:

@@ -155,6 +155,50 @@ tests:
       - {expr: *firing, eval_time: 28h, exp_samples: []}
       - {expr: *firing, eval_time: 30h, exp_samples: [{labels: '{alertname="QuorateBackupOld"}', value: 1}]}
 
+  - name: continuous backup replaces the daily one; a long interval and a node without a leader are no lag
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'quorate_last_backup_timestamp_seconds{job="quorate", instance="a"}', values: 0x1800}
+      - {series: 'quorate_has_leader{job="quorate", instance="a"}', values: 1x1800}
+      - {series: 'quorate_backup_interval_seconds{job="quorate", instance="a"}', values: 3600x1800}
+      - {series: 'quorate_backup_lag_seconds{job="quorate", instance="a"}', values: 3700x1800}
+      - {series: 'quorate_has_leader{job="quorate", instance="b"}', values: 0x1800}
+      - {series: 'quorate_backup_interval_seconds{job="quorate", instance="b"}', values: 3600x1800}
+      - {series: 'quorate_backup_lag_seconds{job="quorate", instance="b"}', values: 0+60x1800}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 30h, exp_samples: []}
+
+  - name: the bucket is down for 80 minutes, which leaves a gap
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'quorate_has_leader{job="quorate", instance="a"}', values: 1x180}
+      - {series: 'quorate_backup_interval_seconds{job="quorate", instance="a"}', values: 10x180}
+      - {series: 'quorate_backup_lag_seconds{job="quorate", instance="a"}', values: 0+60x80 5x99}
+      - {series: 'quorate_backup_failures_total{job="quorate", instance="a"}', values: 0+12x80 960x99}
+      - {series: 'quorate_backup_gaps_total{job="quorate", instance="a"}', values: 0x80 1x99}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 14m, exp_samples: []}
+      - {expr: *firing, eval_time: 17m, exp_samples: [{labels: '{alertname="QuorateBackupLags"}', value: 1}]}
+      - expr: *firing
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="QuorateBackupLags"}', value: 1}
+          - {labels: '{alertname="QuorateBackupFails"}', value: 1}
+      - {expr: *firing, eval_time: 100m, exp_samples: [{labels: '{alertname="QuorateBackupGap"}', value: 1}]}
+      - {expr: *firing, eval_time: 150m, exp_samples: []}
+
+  - name: a node leaves a gap before its first scrape
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'process_start_time_seconds{job="quorate", instance="a"}', values: 0x70}
+      - {series: 'quorate_backup_gaps_total{job="quorate", instance="a"}', values: 1x70}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: [{labels: '{alertname="QuorateBackupGap"}', value: 1}]}
+      - {expr: *firing, eval_time: 65m, exp_samples: []}
+
   - name: one node repairs a value at once, and another cannot repair its WAL
     interval: 1m
     input_series:

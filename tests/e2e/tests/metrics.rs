@@ -30,8 +30,11 @@ fn wait(port: u16, series: &str, holds: impl Fn(f64) -> bool) -> f64 {
 
 /// Three nodes with timeouts that avoid elections on a busy machine, and their indexes with the leader first.
 fn three_nodes(test: &str) -> (Cluster, [usize; 3]) {
-    let mut cluster = Cluster::new(test, 3);
-    cluster.flags = ["--election-timeout-min-ms=1500", "--election-timeout-max-ms=3000"].map(String::from).into();
+    start_three(Cluster::new(test, 3))
+}
+
+fn start_three(mut cluster: Cluster) -> (Cluster, [usize; 3]) {
+    cluster.flags.extend(["--election-timeout-min-ms=1500", "--election-timeout-max-ms=3000"].map(String::from));
     for index in 0..3 {
         cluster.start(index);
     }
@@ -115,7 +118,11 @@ fn all_listeners_share_metrics_even_before_bootstrap() {
 
 #[test]
 fn every_metric_is_documented() {
-    let (cluster, [leader, ..]) = three_nodes("metrics-manual");
+    let mut cluster = Cluster::new("metrics-manual", 3);
+    let archive = format!("--backup-to=file://{}", cluster.directory().path().join("archive").display());
+    cluster.flags = vec![archive, "--backup-unencrypted".to_owned()];
+    let (cluster, [leader, ..]) = start_three(cluster);
+    wait(cluster.nodes[leader].api_port, "quorate_backup_base_timestamp_seconds", |time| time > 0.0);
     let manual = include_str!("../../../docs/src/how-to/monitoring.md");
     let page = scrape(cluster.nodes[leader].api_port).expect("a page");
     let names: Vec<_> = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();

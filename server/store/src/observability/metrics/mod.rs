@@ -9,6 +9,7 @@
 //! Hot counters are plain atomics, because prometheus-client's families and histograms lock on every update. The rest
 //! is read on scrape, which needs no leader and writes nothing. `docs/src/how-to/monitoring.md` lists the names.
 
+mod archive;
 #[cfg(feature = "api")]
 mod durations;
 mod health;
@@ -102,6 +103,7 @@ impl Collector for MetricSources {
         store::write(page, &self.store)?;
         memory::write(page, self.store.memory().pool())?;
         health::write(page, &self.store)?;
+        archive::write(page, self.store.node())?;
         self.key_counter.write(page)?;
         if let Some(machine) = &self.machine {
             machine.write(page, self.requests.reads())?;
