@@ -116,8 +116,8 @@ pub mod inside {
         pub use crate::api::rest::item::{KvJson, lease_id};
         pub use crate::api::rest::kv::DeleteJson;
         pub use crate::service::{
-            BackupStatus, ClientRates, ClusterHealth, HealthStatus, MemberHealth, PhaseTime, RevisionWriter, Safety,
-            ScrubStatus, SlowRequest, UnknownWriter,
+            ArchiveStatus, BackupStatus, ClientRates, ClusterHealth, HealthStatus, MemberHealth, PhaseTime,
+            RevisionWriter, Safety, ScrubStatus, SlowRequest, UnknownWriter,
         };
         pub use crate::util::units::lease_text;
     }

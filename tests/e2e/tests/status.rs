@@ -1,5 +1,6 @@
 //! `quorate status`, `/cluster/health` and the health metrics, with real processes.
 
+use std::fs;
 use std::time::Duration;
 
 use e2e::{Cluster, DEADLINE, Node, Signal, eventually, http, run_cli};
@@ -105,6 +106,63 @@ fn every_node_reports_the_last_backup_after_a_restart() {
     }
     let history = http::get(cluster.nodes[0].api_port, "/cluster/history").expect("a response").json();
     assert!(history["revision"] == 1 && history["begins"].is_null(), "{history}");
+}
+
+#[test]
+fn status_and_metrics_follow_the_archive() {
+    let mut cluster = Cluster::new("status-archive", 1);
+    // A file in place of the parent directory makes every upload fail.
+    let parent = cluster.directory().path().join("mount");
+    fs::write(&parent, "").expect("the directory is writable");
+    let url = format!("file://{}/archive", parent.display());
+    cluster.flags = vec![format!("--backup-to={url}"), "--backup-unencrypted".into(), "--backup-interval=100ms".into()];
+    cluster.start(0);
+    cluster.nodes[0].wait_ready();
+    assert!(cluster.nodes[0].process().log().contains("continuous backup is on, but NOT ENCRYPTED"));
+    cluster.put(0, "a", "1");
+    let node = &cluster.nodes[0];
+    wait_cli(node, "status", 0, &["The leader, n1, cannot ", "lacks the writes of the last"]);
+    assert!(metric(node, "quorate_backup_failures_total") > 0);
+
+    fs::remove_file(&parent).expect("it is there");
+    fs::create_dir_all(parent.join("archive")).expect("the directory is writable");
+    let text = wait_cli(node, "status", 0, &[&format!("{url}, not encrypted; every write is archived")]);
+    assert!(!text.contains("No backup is known"), "{text}");
+    let archive = health(node, 0)["archive"].clone();
+    assert!(archive["url"] == url && archive["error"].is_null() && archive["newest_base"].is_object(), "{archive}");
+    assert!(metric(node, "quorate_backup_uploaded_bytes_total") > 0);
+    assert!(metric(node, "quorate_backup_base_timestamp_seconds") > 1_700_000_000);
+    let page = http::get(node.api_port, "/metrics").expect("a page");
+    assert!(page.text().contains("\nquorate_backup_lag_seconds 0"), "{}", page.text());
+
+    let password = cluster.directory().path().join("password");
+    fs::write(&password, "top secret").expect("the directory is writable");
+    let password = password.display();
+    wait_cli(node, &format!("user add alice --new-password-file {password}"), 0, &[]);
+    wait_cli(node, &format!("auth enable --password-file {password}"), 0, &[]);
+    wait_cli(node, &format!("status --user root --password-file {password}"), 0, &[&url]);
+    let text = wait_cli(node, &format!("status -o json --user alice --password-file {password}"), 0, &["lag_seconds"]);
+    assert!(!text.contains("file://"), "{text}");
+}
+
+#[test]
+fn status_names_a_member_without_continuous_backup() {
+    let mut cluster = Cluster::new("status-archive-partial", 3);
+    cluster.start(2);
+    let url = format!("file://{}", cluster.directory().path().join("archive").display());
+    cluster.flags = vec![format!("--backup-to={url}"), "--backup-unencrypted".into()];
+    cluster.start(0);
+    cluster.start(1);
+    for node in &cluster.nodes {
+        wait_cli(
+            node,
+            "status",
+            10,
+            &["degraded: Continuous backup is not configured on n3", &url, "To upgrade    safe"],
+        );
+    }
+    let page = http::get(cluster.nodes[2].api_port, "/metrics").expect("a page");
+    assert!(!page.text().contains("quorate_backup_"), "{}", page.text());
 }
 
 #[test]

@@ -89,6 +89,7 @@ impl Bound {
         Box::pin(async move {
             let machine = Arc::new(CountingKv::default());
             let node = Node::start(self.settings.node.clone(), machine.clone()).await?;
+            log_archive(&node);
             if self.settings.has_etcd_marker {
                 member_directory::mark(&self.settings.node.storage).await;
             }
@@ -218,4 +219,19 @@ async fn shut_down(service: Service, mut resources: Resources) -> Result<(), Sto
     let stopped = stopped.await;
     drop(tokio::task::spawn_blocking(move || service.flush_audit()).await);
     stopped.unwrap_or_else(|_| Err(StopError::Storage("the disk does not respond".to_owned())))
+}
+
+/// Logs where the node archives to. A node that has started has a valid URL, which holds no credentials.
+fn log_archive(node: &Node) {
+    let Some(status) = node.backup_status() else { return };
+    let archive = status.url.as_str();
+    if status.is_encrypted {
+        tracing::info!(archive, "continuous backup is on, and encrypted");
+    } else {
+        tracing::warn!(
+            archive,
+            "continuous backup is on, but NOT ENCRYPTED: whoever can read the archive can read every value that was \
+             ever written"
+        );
+    }
 }

@@ -50,7 +50,7 @@ pub(crate) use self::diagnostics::{CLIENTS_WINDOW, RequestObserver, RequestPhase
 pub use self::diagnostics::{ClientRates, PhaseTime, RevisionWriter, SlowRequest, UnknownWriter};
 pub(crate) use self::diagnostics::{METRIC_SAMPLE_INTERVAL, MetricSample, SampleColumns};
 pub(crate) use self::error::{Error, IdempotencyError, ServiceError};
-pub use self::health::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety, ScrubStatus};
+pub use self::health::{ArchiveStatus, BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety, ScrubStatus};
 pub use self::host::VolumeSpace;
 pub(crate) use self::host::{CertValidity, HostInfo};
 #[cfg(feature = "api")]

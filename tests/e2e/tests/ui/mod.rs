@@ -61,6 +61,26 @@ fn the_page_works_in_chromium() {
     assert_eq!(page.errors().into_iter().filter(|line| !is_auth_error(line)).collect::<Vec<_>>(), [""; 0]);
 }
 
+#[test]
+#[ignore = "needs Chromium: .ci/run browser installs it"]
+fn the_page_shows_the_archive_in_chromium() {
+    let Some(browser) = Browser::start() else { return };
+    let page = UiPage(browser);
+    let mut cluster = Cluster::new("ui-archive", 1);
+    let url = format!("file://{}", cluster.directory().path().join("archive").display());
+    cluster.flags = vec![format!("--backup-to={url}"), "--backup-unencrypted".to_owned()];
+    cluster.start(0);
+    cluster.wait_leader();
+    page.resize(NARROW);
+    page.0.open(&format!("http://127.0.0.1:{}", cluster.nodes[0].api_port));
+    for text in [url.as_str(), "not encrypted", "at revision"] {
+        page.shows("archive", text);
+    }
+    page.shows("last-backup", "besides the archive");
+    page.assert_fits("the archive");
+    assert_eq!(page.errors(), [""; 0]);
+}
+
 fn every_view_fits_a_narrow_screen(page: &UiPage) {
     page.resize(NARROW);
     for (address, id, text) in [

@@ -5,7 +5,9 @@ mod reports;
 use std::time::Duration;
 
 use clap::Args;
-use quorate_store::inside::responses::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety};
+use quorate_store::inside::responses::{
+    ArchiveStatus, BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety,
+};
 use quorate_store::inside::util::units::{age, bytes, latency};
 
 use self::reports::{Report, exit_code};
@@ -151,8 +153,9 @@ fn summary_rows(health: &ClusterHealth, member: Option<&MemberHealth>, console: 
     }
     let used = quota.used_bytes.map_or_else(String::new, |used| format!("; {} are used", bytes(used)));
     let limit = if quota.quota_bytes == 0 { "none".to_owned() } else { bytes(quota.quota_bytes) };
+    lines.push(line("To upgrade", describe(&health.upgrade)));
+    lines.extend(health.archive.as_ref().map(|status| line("Archive", archive(status))));
     lines.extend([
-        line("To upgrade", describe(&health.upgrade)),
         line("Last backup", health.last_backup.as_ref().map_or_else(|| "none is known".to_owned(), backup)),
         line("Quota", limit + &used),
         line("Certificates", certificates(health)),
@@ -171,6 +174,17 @@ fn certificates(health: &ClusterHealth) -> String {
         }
     });
     Some(ends.collect::<Vec<_>>().join(", ")).filter(|ends| !ends.is_empty()).unwrap_or_else(|| "none".to_owned())
+}
+
+/// The findings show the leader's error.
+fn archive(status: &ArchiveStatus) -> String {
+    let url = status.url.as_deref().unwrap_or("only root can see the URL");
+    let encryption = if status.encrypted { "encrypted" } else { "not encrypted" };
+    let lag = match status.lag_seconds {
+        0 => "every write is archived".to_owned(),
+        seconds => format!("lacks the writes of the last {}", age(seconds)),
+    };
+    format!("{url}, {encryption}; {lag}")
 }
 
 fn backup(BackupStatus { time, age_seconds, revision, node }: &BackupStatus) -> String {

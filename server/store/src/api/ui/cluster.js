@@ -18,7 +18,8 @@ export function cluster(main, signal) {
         figure('Revision', count(health.revision), `as ${health.node} has it`),
         quota(health.quota)),
       card('Members', members(health)),
-      h('div.columns', backup(health.last_backup), card('Can I upgrade now?', h('p', safety(health.upgrade, 'Yes', 'No')))),
+      health.archive && archive(health.archive),
+      h('div.columns', backup(health), card('Can I upgrade now?', h('p', safety(health.upgrade, 'Yes', 'No')))),
       health.members.some(member => member.scrub) && card('Scrubber', scrubbers(health.members)),
       health.certificates.length > 0 && card('Certificates', certificates(health.certificates)));
   });
@@ -130,14 +131,26 @@ function certificates(all) {
   return h('div', { id: 'certificates' }, table(['Node', 'Use', 'Subject', 'Valid until', '#Left'], rows));
 }
 
-function backup(last) {
+/** The verdict reports a lag that is too high, and the leader's error. */
+function archive({ url, encrypted, lag_seconds, newest_base, error }) {
+  const cells = [
+    url == null ? h('span.muted', 'only root can see the URL') : h('span.mono', url),
+    encrypted ? badge('good', 'encrypted') : badge('warn', 'not encrypted'),
+    [error && [badge('bad', 'failing'), ' '], lag_seconds ? `${seconds(lag_seconds)} old` : 'none'],
+    newest_base ? `${time(newest_base.time)}, at revision ${count(newest_base.revision)}` : '–',
+  ];
+  const head = ['Archive', 'Encryption', 'Oldest write not archived', 'Newest base'];
+  return card('Continuous backup', h('div', { id: 'archive' }, table(head, [{ cells }])));
+}
+
+function backup({ last_backup: last, archive }) {
   const file = `quorate-${new Date().toISOString().slice(0, 16).replace(':', '')}Z.backup`;
   const href = url('cluster/snapshot', { consistency: consistency() });
   const ago = last?.age_seconds == null ? '' : `${seconds(last.age_seconds)} ago, `;
   return card('Backup',
     h('p', { id: 'last-backup' }, last
       ? `The last one was made ${ago}at ${time(last.time)} by ${last.node}. It has revision ${count(last.revision)}.`
-      : 'No backup is known.'),
+      : `No backup is known${archive ? ' besides the archive' : ''}.`),
     isRoot() && consistency() && h('p.muted', 'Without a quorum you get the state of this node. It may lack the newest writes.'),
     isRoot() ? h('a.button', { id: 'backup', href, download: file, onclick: download }, 'Download a backup') : h('p.muted', 'A user with the role root can download one.'));
 }

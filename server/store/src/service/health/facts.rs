@@ -8,7 +8,7 @@ use quorate_core::Membership;
 use quorate_kv::{Alarm, LastBackup};
 use serde::{Deserialize, Serialize};
 
-use super::response::{ScrubStatus, SyncStatus};
+use super::response::{ArchiveBase, ScrubStatus, SyncStatus};
 use crate::service::host::{CertValidity, VolumeSpace};
 
 /// The version shown for a member that does not support fanout queries.
@@ -46,6 +46,8 @@ pub(super) struct ClusterFacts {
     pub(super) alarms: Vec<Alarm>,
     pub(super) last_backup: Option<LastBackup>,
     pub(super) now_s: Option<u64>,
+    /// Whether the caller may see the archive's URL and errors. Only set if there is an archive.
+    pub(super) is_for_root: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -68,6 +70,8 @@ pub(super) struct MemberFacts {
     pub(super) memory_shortage: Option<String>,
     pub(super) corruption: Option<Corruption>,
     pub(super) scrub: Option<ScrubStatus>,
+    /// `None` without continuous backup, or if unknown.
+    pub(super) archive: Option<ArchiveReport>,
     pub(super) is_full: bool,
     pub(super) is_too_slow: bool,
     /// Whether the member failed to apply in time what was committed at the query.
@@ -95,7 +99,35 @@ pub(super) struct Corruption {
     pub(super) blocks_apply: bool,
 }
 
+/// A member's [`quorate::BackupStatus`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct ArchiveReport {
+    pub(super) url: String,
+    pub(super) is_encrypted: bool,
+    pub(super) interval_ms: u64,
+    pub(super) lag_ms: u64,
+    pub(super) gaps: u64,
+    /// This and the following fields are set only on a leader.
+    pub(super) newest_base: Option<ArchiveBase>,
+    pub(super) is_uploading_first_base: bool,
+    pub(super) error: Option<String>,
+}
+
+impl ArchiveReport {
+    /// The URL without its parameters: members may reach one bucket through different endpoints.
+    pub(super) fn location(&self) -> &str {
+        let location = self.url.split_once('?').map_or(self.url.as_str(), |(location, _)| location);
+        location.trim_end_matches('/')
+    }
+}
+
 impl MemberFacts {
+    /// Whether the member has responded to the query, if only to say that its version has no report.
+    pub(super) fn has_reported(&self) -> bool {
+        self.version.is_some()
+    }
+
     pub(super) fn is_reachable(&self) -> bool {
         self.unreachable.is_none()
     }
@@ -154,6 +186,11 @@ impl ClusterFacts {
 
     pub(super) fn is_in_memory(&self, member: &MemberFacts) -> bool {
         self.membership.members.get(&member.id).is_some_and(|record| record.in_memory)
+    }
+
+    /// Whether any member is known to have continuous backup.
+    pub(super) fn has_archive(&self) -> bool {
+        self.members.iter().any(|member| member.archive.is_some())
     }
 
     /// The voters for which `counts` holds.

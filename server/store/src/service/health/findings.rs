@@ -5,10 +5,10 @@ use std::cmp::Reverse;
 use quorate::MissingPeer;
 use quorate_kv::Alarm;
 
-use super::certificates;
 use super::facts::{ClusterFacts, MemberFacts, is_in_other_cluster, names};
 use super::response::HealthStatus::{self, AtRisk, Degraded, Down, Healthy};
-use super::response::{HealthFinding, SyncStatus};
+use super::response::{HealthFinding, SyncStatus, finding};
+use super::{archive, certificates};
 use crate::util::units::{bytes, latency};
 
 /// The status from each percentage of the quota on.
@@ -34,6 +34,7 @@ pub(super) fn of(facts: &ClusterFacts) -> Vec<HealthFinding> {
     all.extend(facts.alarms.iter().map(|raised| alarm(*raised)));
     all.extend(quota(facts));
     all.extend(topology(facts));
+    all.extend(archive::findings(facts));
     all.extend(hints(facts));
     all.sort_by_key(|finding| Reverse(finding.verdict));
     // The steps that repair this cluster are wrong if the data is in the other one.
@@ -63,10 +64,6 @@ pub(super) fn healthy_reason(facts: &ClusterFacts) -> String {
         (all, 1) => format!("All {all} members work, and any one of them may fail."),
         (all, spare) => format!("All {all} members work, and any {spare} of them may fail."),
     }
-}
-
-fn finding(verdict: HealthStatus, reason: impl Into<String>, next_step: impl Into<String>) -> HealthFinding {
-    HealthFinding { verdict, reason: reason.into(), next_step: next_step.into() }
 }
 
 /// Why nothing can be committed.
@@ -341,7 +338,7 @@ fn hints(facts: &ClusterFacts) -> Vec<HealthFinding> {
         let step = "Start it, or correct the configured peers. `quorate member list` shows the members.";
         hints.push(finding(Healthy, reason, step));
     }
-    if facts.last_backup.is_none() && facts.has_leader {
+    if facts.last_backup.is_none() && !facts.has_archive() && facts.has_leader {
         hints.push(finding(Healthy, "No backup is known.", "Run `quorate backup FILE` regularly."));
     }
     hints

@@ -6,17 +6,20 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::{FanoutError, Runtime, UnrepairedValue};
-use quorate::{ClusterStatus, Consistency, DiskLatency, MemberStatus, Metrics, NodeId, NodeStatus, PeerMetrics};
+use quorate::{
+    BackupStatus, ClusterStatus, Consistency, DiskLatency, MemberStatus, Metrics, NodeId, NodeStatus, PeerMetrics,
+};
 use quorate_core::{Observation, classify};
 use quorate_kv::{LastBackup, MemberRegistry};
 use serde::{Deserialize, Serialize};
 
-use super::facts::{ClusterFacts, Corruption, MemberFacts, OLDER_VERSION};
-use super::response::{ScrubStatus, SyncStatus};
+use super::facts::{ArchiveReport, ClusterFacts, Corruption, MemberFacts, OLDER_VERSION};
+use super::response::{ArchiveBase, ScrubStatus, SyncStatus};
 use crate::service::Service;
 use crate::service::cluster::{FanoutTopic, MemberResponse};
 use crate::service::host::{CertValidity, VolumeSpace};
 use crate::tuning::FANOUT;
+use crate::util::units::date;
 
 pub(super) const TOPIC: FanoutTopic = FanoutTopic { name: "health", needs_root: false };
 /// Every member has missed a ping of a stopped node by then: the interval of pings, their timeout, and a margin.
@@ -50,6 +53,8 @@ pub(super) struct MemberReport {
     #[serde(skip_serializing_if = "Option::is_none")]
     corruption: Option<Corruption>,
     scrub: Option<ScrubStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    archive: Option<ArchiveReport>,
     is_full: bool,
     space: Option<VolumeSpace>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -115,6 +120,7 @@ impl Service {
             memory_shortage: self.memory().pool().recent_shortage(),
             corruption: self.corruption(),
             scrub: scrub_status(&metrics),
+            archive: self.node.backup_status().map(archive_report),
             is_full: self.node.disk_full(),
             space,
             certificates,
@@ -163,6 +169,7 @@ impl Service {
         for corruption in members.iter_mut().filter_map(|member| member.corruption.as_mut()) {
             corruption.name.take_if(|_| !self.is_root());
         }
+        let is_for_root = members.iter().any(|member| member.archive.is_some()) && self.is_root();
         members.sort_by(|a, b| a.name.cmp(&b.name));
         let not_member = (!membership.members.contains_key(&cluster.node_id))
             .then(|| self.node.health().ready.err().unwrap_or_else(|| "it waits to be admitted".to_owned()));
@@ -185,6 +192,7 @@ impl Service {
             alarms: if is_own { MemberRegistry::read(&state).alarms } else { Vec::new() },
             last_backup: LastBackup::read(&state),
             now_s: self.host().map(|host| host.now_s()),
+            is_for_root,
         }
     }
 }
@@ -216,6 +224,22 @@ fn scrub_status(metrics: &Metrics) -> Option<ScrubStatus> {
         log_repairs: metrics.log_repairs,
         log_corrupt: metrics.is_log_corrupt,
     })
+}
+
+fn archive_report(status: BackupStatus) -> ArchiveReport {
+    let newest_base = status
+        .newest_base
+        .map(|base| ArchiveBase { time: date(base.time.unix_millis() / 1000), revision: base.revision });
+    ArchiveReport {
+        url: status.url,
+        is_encrypted: status.is_encrypted,
+        interval_ms: micros(status.interval) / 1000,
+        lag_ms: micros(status.lag) / 1000,
+        gaps: status.gaps,
+        is_uploading_first_base: status.timeline.is_some() && newest_base.is_none(),
+        newest_base,
+        error: status.error,
+    }
 }
 
 /// What a peer has announced in its response to the last ping.
@@ -320,6 +344,7 @@ impl MemberReports {
             memory_shortage: report.and_then(|report| report.memory_shortage.clone()),
             corruption: report.and_then(|report| report.corruption.clone()),
             scrub: report.and_then(|report| report.scrub),
+            archive: report.and_then(|report| report.archive.clone()),
             is_indirect: self.is_indirect(id),
             is_full: report.map_or_else(|| cluster.disk_full.contains(&id), |report| report.is_full),
             is_too_slow: cluster.too_slow.contains(&id),

@@ -7,6 +7,7 @@
 //!
 //! Only the first step does I/O. The others are pure functions.
 
+mod archive;
 mod certificates;
 mod facts;
 mod findings;
@@ -16,7 +17,7 @@ mod safety;
 #[cfg(test)]
 mod tests;
 
-pub use self::response::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety, ScrubStatus};
+pub use self::response::{ArchiveStatus, BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety, ScrubStatus};
 
 use std::collections::BTreeMap;
 
@@ -83,6 +84,7 @@ fn evaluate(facts: &ClusterFacts) -> ClusterHealth {
             revision: backup.revision,
             node: backup.node.clone(),
         }),
+        archive: archive::status(facts),
         upgrade: safety::upgrade(facts),
         findings,
     }

@@ -39,6 +39,9 @@ pub struct ClusterHealth {
     /// Those of the responding members, sorted by expiry. Empty without TLS.
     pub certificates: Vec<CertificateStatus>,
     pub last_backup: Option<BackupStatus>,
+    /// Absent unless a responding member has continuous backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<ArchiveStatus>,
     pub upgrade: Safety,
 }
 
@@ -47,6 +50,10 @@ pub struct HealthFinding {
     pub verdict: HealthStatus,
     pub reason: String,
     pub next_step: String,
+}
+
+pub(super) fn finding(verdict: HealthStatus, reason: impl Into<String>, next_step: impl Into<String>) -> HealthFinding {
+    HealthFinding { verdict, reason: reason.into(), next_step: next_step.into() }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -152,4 +159,25 @@ pub struct BackupStatus {
     pub age_seconds: Option<u64>,
     pub revision: u64,
     pub node: String,
+}
+
+/// The state of continuous backup.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ArchiveStatus {
+    /// `None` unless the caller is root.
+    pub url: Option<String>,
+    /// Whether every responding member with continuous backup encrypts.
+    pub encrypted: bool,
+    /// The age of the oldest write that is not archived; 0 if there is none.
+    pub lag_seconds: u64,
+    /// `None` before the first one, or without the leader's report.
+    pub newest_base: Option<ArchiveBase>,
+    /// What currently fails at the leader. Only root gets the details.
+    pub error: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ArchiveBase {
+    pub time: String,
+    pub revision: u64,
 }

@@ -49,6 +49,8 @@ pub(super) fn if_lost(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
     let holders = names(&copies);
     if !facts.is_voter(member) {
         safe("It does not vote: the voters have every write.")
+    } else if facts.members.len() == 1 && facts.has_archive() {
+        not_safe("There is no second copy: the writes that are not archived are lost.")
     } else if facts.members.len() == 1 && facts.last_backup.is_some() {
         not_safe("There is no second copy: the writes since the last backup are lost.")
     } else if facts.members.len() == 1 {

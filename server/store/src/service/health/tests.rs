@@ -7,7 +7,7 @@ use quorate::{Member, MissingPeer, NodeId, NodeStatus};
 use quorate_kv::{Alarm, LastBackup};
 
 use super::HealthStatus::{AtRisk, Degraded, Down, Healthy};
-use super::facts::{ClusterFacts, MemberFacts, OLDER_VERSION};
+use super::facts::{ArchiveReport, ClusterFacts, MemberFacts, OLDER_VERSION};
 use super::response::{ScrubStatus, SyncStatus};
 use super::{ClusterHealth, HealthStatus, evaluate};
 use crate::service::{CertValidity, VolumeSpace};
@@ -52,6 +52,7 @@ fn cluster(words: &str) -> ClusterFacts {
             pause: Duration::from_millis(if has('p') { 450 } else { 5 }),
             corruption: None,
             scrub: Some(ScrubStatus { log_corrupt: has('c'), ..ScrubStatus::default() }),
+            archive: None,
             memory_shortage: has('M').then(|| "requests wait".to_owned()),
             is_indirect: has('i'),
             is_full: has('F'),
@@ -226,6 +227,85 @@ fn a_backup_has_an_age_that_is_never_negative() {
         assert_eq!((shown.time.as_str(), shown.age_seconds), ("2027-01-15T08:00:00Z", age));
         assert!(health.findings.is_empty());
     }
+}
+
+/// A cluster whose members all archive, every 10 s, as root sees it.
+fn archiving(words: &str) -> ClusterFacts {
+    let mut facts = ClusterFacts { is_for_root: true, ..cluster(words) };
+    for member in &mut facts.members {
+        let url = "s3://hidden/a".to_owned();
+        member.archive = Some(ArchiveReport { url, is_encrypted: true, interval_ms: 10_000, ..Default::default() });
+    }
+    facts
+}
+
+/// The facts after a change to the archive report of the member with this number.
+fn with_archive(mut facts: ClusterFacts, number: usize, change: impl FnOnce(&mut ArchiveReport)) -> ClusterFacts {
+    change(facts.members[number - 1].archive.as_mut().expect("it archives"));
+    facts
+}
+
+fn without_archive(mut facts: ClusterFacts, number: usize) -> ClusterFacts {
+    facts.members[number - 1].archive = None;
+    facts
+}
+
+#[test]
+fn problems_of_the_archive_degrade_health_but_leave_operations_safe() {
+    let three = || archiving("v v v");
+    let lagging = |number, lag_ms| with_archive(three(), number, |it| it.lag_ms = lag_ms);
+    let failing = |facts| with_archive(facts, 1, |it| it.error = Some("cannot archive the log: hidden".to_owned()));
+    let first_base = |facts| with_archive(facts, 1, |it| it.is_uploading_first_base = true);
+    let with_url = |url: &str| with_archive(three(), 3, |it| it.url = url.to_owned());
+    for (facts, verdict, part) in [
+        (lagging(1, 70_000), Healthy, "All 3"),
+        (lagging(1, 71_000), Degraded, "lacks the writes of the last 71 s"),
+        // The leader has restarted, and a follower remembers the older writes.
+        (lagging(2, 600_000), Degraded, "last 10 min"),
+        (with_archive(lagging(1, 600_000), 1, |it| it.interval_ms = 3_600_000), Healthy, "All 3"),
+        (failing(three()), Healthy, "The leader, n1, cannot archive the log: hidden."),
+        (failing(lagging(1, 600_000)), Degraded, "10 min. The leader, n1, cannot archive the log: hidden."),
+        (first_base(lagging(1, 600_000)), Healthy, "until n1 has uploaded the first base"),
+        (first_base(failing(lagging(1, 600_000))), Degraded, "cannot archive the log"),
+        (with_archive(three(), 2, |it| it.gaps = 1), Healthy, "n2 has left a gap"),
+        (without_archive(three(), 3), Degraded, "not configured on n3. Nothing is archived while"),
+        (without_archive(archiving("v v vA"), 3), Degraded, "not configured on n3"),
+        (without_archive(lagging(2, 600_000), 1), Degraded, "Nothing is archived, because n1 leads"),
+        (with_url("s3://hidden/b"), Degraded, "n1 archives to s3://hidden/a, but n3 to s3://hidden/b."),
+        (with_url("s3://hidden/a/?region=b"), Healthy, "All 3"),
+        (with_archive(three(), 2, |it| it.is_encrypted = false), Degraded, "Only one of n1 and n2 encrypts"),
+    ] {
+        let health = expect(&facts, verdict, part);
+        assert_eq!((marks(&health, |it| it.if_stopped.safe).as_str(), health.upgrade.safe), ("+++", true), "{part}");
+        let for_others = evaluate(&ClusterFacts { is_for_root: false, ..facts });
+        assert_eq!(for_others.verdict, verdict, "{part}");
+        assert!(!format!("{for_others:?}").contains("hidden"), "{for_others:#?}");
+    }
+}
+
+#[test]
+fn the_lag_of_the_archive_comes_from_the_members_that_hear_the_leader() {
+    for (members, lag_seconds) in [("v v v", 600), ("v v vb", 2), ("v v v1", 2), ("vu vx vx", 0)] {
+        let facts = with_archive(archiving(members), 1, |it| it.lag_ms = 1_200);
+        let facts = with_archive(facts, 3, |it| it.lag_ms = 600_000);
+        assert_eq!(evaluate(&facts).archive.map(|it| it.lag_seconds), Some(lag_seconds), "{members}");
+    }
+}
+
+#[test]
+fn an_archive_counts_as_a_backup_and_a_silent_member_is_not_blamed() {
+    assert!(evaluate(&archiving("v v v")).findings.is_empty());
+    assert!(evaluate(&archiving("v")).members[0].if_lost.text.contains("not archived"));
+    let mut facts = without_archive(archiving("v v vx"), 3);
+    facts.members[2].version = None;
+    assert_eq!(evaluate(&facts).findings.len(), 1);
+}
+
+#[test]
+fn reports_do_not_mention_an_archive_that_is_not_configured() {
+    let health = serde_json::to_string(&evaluate(&cluster("v v v"))).expect("it is JSON");
+    let member = serde_json::to_string(&super::gather::MemberReport::default()).expect("it is JSON");
+    assert!(!health.contains("archive") && !member.contains("archive"), "{health} {member}");
 }
 
 #[test]

@@ -441,6 +441,9 @@ components:
           items: {$ref: "#/components/schemas/Certificate"}
           description: Sorted by expiry. Empty without TLS.
         last_backup: {oneOf: [{$ref: "#/components/schemas/LastBackup"}, {type: "null"}]}
+        archive:
+          $ref: "#/components/schemas/Archive"
+          description: Absent unless a responding member has continuous backup.
         upgrade: {$ref: "#/components/schemas/Safety", description: Whether the nodes can be upgraded now.}
     Certificate:
       type: object
@@ -525,6 +528,23 @@ components:
       properties:
         started: {type: array, items: {type: string}}
         missing: {type: array, items: {type: string}, description: The members that have not responded.}
+    Archive:
+      type: object
+      required: [url, encrypted, lag_seconds, newest_base, error]
+      properties:
+        url: {type: [string, "null"], description: Null unless the caller has the role root.}
+        encrypted: {type: boolean}
+        lag_seconds:
+          $ref: "common.yaml#/components/schemas/Count"
+          description: The age of the oldest write that is not archived; 0 if there is none.
+        newest_base: {oneOf: [{$ref: "#/components/schemas/ArchiveBase"}, {type: "null"}]}
+        error: {type: [string, "null"], description: What currently fails at the leader. Only root gets the details.}
+    ArchiveBase:
+      type: object
+      required: [time, revision]
+      properties:
+        time: {$ref: "common.yaml#/components/schemas/Time"}
+        revision: {$ref: "common.yaml#/components/schemas/Revision"}
     LastBackup:
       type: object
       required: [time, age_seconds, revision, node]
