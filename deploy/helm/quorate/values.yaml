@@ -88,6 +88,40 @@ backup:
   # With `replicas: 0`, restores the file with this name from the backup volume.
   restore: ""
 
+# Continuous backup: see docs/src/how-to/continuous-backup.md. It does not need `backup`.
+archive:
+  # Enables it: s3://BUCKET/PREFIX, or file:///archive with existingClaim. Give each cluster its own.
+  url: ""
+  # Public keys, as age-keygen prints them.
+  recipients: []
+  # Instead of recipients. The archive holds every value that was ever written.
+  unencrypted: false
+  interval: 10s
+  # 0 keeps everything.
+  retention: 7d
+  # For S3: a Secret with the key `credentials`, in the format of ~/.aws/credentials. A change needs no restart.
+  credentialsSecret: ""
+  # For S3. Default: Amazon's endpoint for the region.
+  endpoint: ""
+  region: ""
+  # For S3: a Secret with the key ca.crt, which replaces the public CAs.
+  caSecret: ""
+  # For file:///archive: a ReadWriteMany volume claim, which all pods mount at /archive.
+  existingClaim: ""
+  # A Secret with the key `identity`, the file that age-keygen has written. Only the Jobs below mount it.
+  identitySecret: ""
+  # A CronJob that replays the newest base and its log.
+  verify:
+    enabled: false
+    # In UTC.
+    schedule: "47 4 * * *"
+    # The limit of an emptyDir, which must hold the whole state. Default: storage.size.
+    scratchSize: ""
+  # With `replicas: 0`, restores this state: newest, a revision, or a time such as 2027-01-01T09:30:00Z.
+  restore: ""
+  # For that restore, if it could mean several timelines: see `quorate backup list`.
+  restoreTimeline: ""
+
 # OnDelete: an upgrade restarts no pod, and you run deploy/kubernetes/roll after it.
 # RollingUpdate: Kubernetes restarts the pods, but can stop one while another is down, which loses the quorum.
 updateStrategy: OnDelete

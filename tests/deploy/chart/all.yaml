@@ -12,6 +12,17 @@ metrics:
   prometheusRule: {enabled: true, labels: {release: prometheus}}
   dashboard: {enabled: true}
 backup: {enabled: true, keep: 3, className: cheap}
+archive:
+  url: s3://backups/shop
+  recipients: [age1first, age1second]
+  interval: 1m
+  retention: 0
+  credentialsSecret: bucket
+  endpoint: https://s3.example
+  region: north
+  caSecret: bucket-ca
+  identitySecret: secret-key
+  verify: {enabled: true, schedule: "0 5 * * 0", scratchSize: 20Gi}
 updateStrategy: RollingUpdate
 extraEnv: {QUORATE_MEMORY_LIMIT_MIB: 1000000, QUORATE_LOG_LEVEL: debug}
 podLabels: {team: shop, app.kubernetes.io/name: ignored}

@@ -5,8 +5,9 @@
 {{- $tls := .Values.tls }}
 {{- $auth := .Values.auth }}
 {{- $metrics := .Values.metrics }}
+{{- $archive := include "quorate.archive" . | fromYaml }}
 
-{{- /* The name of a CronJob has at most 52 characters, and ours ends in -backup. */}}
+{{- /* The name of a CronJob has at most 52 characters, and ours end in -backup and -verify. */}}
 {{- if not (regexMatch "^[a-z]([-a-z0-9]{0,43}[a-z0-9])?$" $name) }}
   {{- fail (cat "the name" (quote $name) "must begin with a letter, and have at most 45 lower-case letters, digits"
     "and hyphens: set fullnameOverride") }}
@@ -55,6 +56,63 @@
   {{- end }}
   {{- if not (or .Values.backup.enabled .Values.backup.existingClaim) }}
     {{- fail "backup.restore reads the backup volume: set backup.enabled or backup.existingClaim" }}
+  {{- end }}
+{{- end }}
+
+{{- $hasS3Settings := or $archive.credentialsSecret $archive.endpoint $archive.region $archive.caSecret }}
+{{- $readsArchive := or $archive.verify.enabled $archive.restore }}
+{{- if not $archive.url }}
+  {{- if or $hasS3Settings $archive.existingClaim $archive.recipients $archive.unencrypted $readsArchive }}
+    {{- fail "there are settings for continuous backup, but nothing is archived: set archive.url, or remove them" }}
+  {{- end }}
+{{- else if hasPrefix "s3://" $archive.url }}
+  {{- if not $archive.credentialsSecret }}
+    {{- fail "an archive in S3 needs credentials: set archive.credentialsSecret" }}
+  {{- end }}
+  {{- if $archive.existingClaim }}
+    {{- fail "archive.existingClaim is only for archive.url=file:///archive: remove it" }}
+  {{- end }}
+{{- else if regexMatch "^file:///archive(/|$)" $archive.url }}
+  {{- if not $archive.existingClaim }}
+    {{- fail "an archive in a directory needs a volume that all pods share: set archive.existingClaim" }}
+  {{- end }}
+  {{- if $hasS3Settings }}
+    {{- fail "archive.credentialsSecret, endpoint, region and caSecret are only for S3: remove them" }}
+  {{- end }}
+{{- else }}
+  {{- fail "archive.url must begin with s3:// or file:///archive" }}
+{{- end }}
+{{- if and $archive.url (not $archive.recipients) (not $archive.unencrypted) }}
+  {{- fail "the archive holds every value that was ever written: set archive.recipients, or archive.unencrypted" }}
+{{- end }}
+{{- if and $archive.recipients $archive.unencrypted }}
+  {{- fail "archive.recipients and archive.unencrypted contradict each other: remove one" }}
+{{- end }}
+{{- range $archive.recipients }}
+  {{- /* Not in the schema, whose error would print a secret key that was given by mistake. */}}
+  {{- if not (regexMatch "^age1[a-z0-9]+$" .) }}
+    {{- fail "archive.recipients takes public keys, which begin with age1: print one with `age-keygen -y FILE`" }}
+  {{- end }}
+{{- end }}
+{{- if and $readsArchive $archive.recipients (not $archive.identitySecret) }}
+  {{- fail "archive.verify and archive.restore decrypt the archive: set archive.identitySecret" }}
+{{- end }}
+{{- if $archive.restore }}
+  {{- if gt $replicas 0 }}
+    {{- fail "archive.restore needs a stopped cluster: set replicas=0, or clear archive.restore if it is done" }}
+  {{- end }}
+  {{- if .Values.backup.restore }}
+    {{- fail "archive.restore and backup.restore contradict each other: clear one" }}
+  {{- end }}
+{{- else if $archive.restoreTimeline }}
+  {{- fail "archive.restoreTimeline is only for archive.restore: clear it" }}
+{{- end }}
+{{- if $archive.url }}
+  {{- range keys (.Values.extraEnv | default dict) }}
+    {{- /* The Jobs do not get extraEnv, so they would use another bucket or other credentials than the nodes. */}}
+    {{- if or (hasPrefix "QUORATE_BACKUP_" .) (hasPrefix "AWS_" .) }}
+      {{- fail (printf "the value `archive` configures continuous backup: remove %s from extraEnv" .) }}
+    {{- end }}
   {{- end }}
 {{- end }}
 

@@ -1,6 +1,7 @@
 {{- $name := include "quorate.name" . }}
 {{- $port := int .Values.service.port }}
 {{- $tls := .Values.tls }}
+{{- $archive := include "quorate.archive" . | fromYaml }}
 {{- $domain := "" }}
 {{- with .Values.clusterDomain }}
 {{- $domain = printf ".%s.svc.%s" $.Release.Namespace . }}
@@ -153,6 +154,9 @@ spec:
             # For the commands that `kubectl exec` runs.
             {{- include "quorate.passwordEnv" . | nindent 12 }}
             {{- end }}
+            {{- if $archive.url }}
+            {{- include "quorate.archiverEnv" $archive | nindent 12 }}
+            {{- end }}
             {{- range $variable, $value := .Values.extraEnv }}
             {{- /* `quote` alone would print a large number with an exponent. */}}
             - {name: {{ $variable }}, value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}}
@@ -189,7 +193,10 @@ spec:
             {{- if .Values.auth.enabled }}
             - {name: auth, mountPath: /auth, readOnly: true}
             {{- end }}
-      {{- if or $tls.enabled .Values.auth.enabled }}
+            {{- if $archive.url }}
+            {{- include "quorate.bucketMounts" $archive | trim | nindent 12 }}
+            {{- end }}
+      {{- if or $tls.enabled .Values.auth.enabled $archive.url }}
       volumes:
         {{- if $tls.enabled }}
         - {name: secrets, secret: {secretName: {{ $tls.existingSecret }}, defaultMode: 0440}}
@@ -198,6 +205,9 @@ spec:
         {{- $keys := $tls.enabled | ternary (list "root-password") (list "root-password" "peer-token") }}
         {{- $volume := dict "name" "auth" "secret" (include "quorate.authSecret" .) "keys" $keys }}
         {{- include "quorate.secretVolume" $volume | nindent 8 }}
+        {{- end }}
+        {{- if $archive.url }}
+        {{- include "quorate.bucketVolumes" $archive | trim | nindent 8 }}
         {{- end }}
       {{- end }}
   volumeClaimTemplates:
