@@ -43,7 +43,7 @@ def address(pod):
 
 
 def folder_of(pod, volume):
-    if "secret" in volume:
+    if "persistentVolumeClaim" not in volume:
         return f"mounts/{pod['metadata']['uid']}/{volume['name']}"
     return f"volumes/{volume['persistentVolumeClaim']['claimName']}"
 
@@ -91,6 +91,8 @@ def start(pod, container):
         folders[volume["name"]] = folder_of(pod, volume)
         if "persistentVolumeClaim" in volume:
             mount_claim(folders[volume["name"]], volume["persistentVolumeClaim"])
+        elif "emptyDir" in volume:
+            os.makedirs(folders[volume["name"]], exist_ok=True)
 
     def here(value):
         for mount in container.get("volumeMounts", []):

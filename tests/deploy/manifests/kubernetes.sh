@@ -4,6 +4,9 @@
 . "$(dirname "${BASH_SOURCE[0]}")/../../lib/harness.sh"
 begin "$@"
 need_helm
+install_once age "age from Debian 12" unpack_debian bookworm age
+need_conda minio-server=2025.01.20
+minio="$conda/minio"
 need_conda kubernetes-server=1.34.3 kubernetes-client=1.34
 # When the first process of a PID namespace exits, the kernel kills all the others.
 private_network --mount --pid --fork --mount-proc --kill-child
@@ -12,6 +15,7 @@ mkdir broken bin deploy
 cp -r "$repository"/deploy/{helm,kubernetes,kubernetes-tls,monitoring} deploy
 rm -rf deploy/kubernetes-tls/secrets
 ln -s "$binary" bin/quorate
+ln -s "$cache/age/usr/bin/age-keygen" bin/
 
 # add_hosts <StatefulSet> <subnet>: the client Service is the first pod.
 add_hosts() {
