@@ -9,7 +9,7 @@ use quorate::archive::{Archive, ArchiveError, Target, TimelineId, Timestamp};
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct ArchiveFlags {
     /// For an archive: a file with the secret key, as age-keygen writes it; may be repeated
-    #[arg(long, env = "QUORATE_IDENTITY", value_name = "FILE")]
+    #[arg(long, env = "QUORATE_IDENTITY", hide_env_values = true, value_name = "FILE")]
     identity: Vec<PathBuf>,
     /// For an archive: the timeline, if several could be meant; see `quorate backup list`
     #[arg(long, value_name = "ID")]

@@ -132,8 +132,8 @@ impl Head {
         self.bases().rfind(is_old).filter(|_| !retention.is_zero())
     }
 
-    /// Records the deletion of a base.
-    pub fn remove_base(&mut self, name: BaseName) {
-        self.bases.retain(|base| base.name != name);
+    /// Records the deletion of the bases before this one.
+    pub fn remove_bases_before(&mut self, oldest: BaseName) {
+        self.bases.retain(|base| base.name >= oldest);
     }
 }

@@ -52,6 +52,8 @@ pub struct MarkRecorder {
     archived: Option<u64>,
     /// The log up to this index is to be uploaded without delay, even if it has no change.
     requested: Option<u64>,
+    /// The revision of the last released mark.
+    released_revision: Option<u64>,
     /// The last time at which the node had the cluster's state.
     current_at: Timestamp,
 }
@@ -93,7 +95,9 @@ impl MarkRecorder {
     /// Drops the marks up to `index`, which the archive can restore.
     pub fn release(&mut self, index: u64) {
         let count = self.pending.partition_point(|pending| pending.mark.point.index <= index);
-        self.pending.drain(..count);
+        if let Some(last) = self.pending.drain(..count).next_back() {
+            self.released_revision = Some(last.mark.point.revision);
+        }
         self.archived = Some(index);
     }
 
@@ -116,18 +120,27 @@ impl MarkRecorder {
         self.pending.front().map(|pending| pending.uptime)
     }
 
-    /// The pending marks from `index` on.
-    pub fn marks_from(&self, index: u64) -> impl Iterator<Item = Mark> {
+    /// The pending marks from `index` on, for an archive whose log ends with `revision`.
+    pub fn marks_from(&self, index: u64, revision: Option<u64>) -> impl Iterator<Item = Mark> {
         let start = self.pending.partition_point(|pending| pending.mark.point.index < index);
-        self.pending.range(start..).map(|pending| pending.mark)
+        // If the archive has lost writes whose marks are released, nothing tells when they were made.
+        let mut lacks_marks = self.released_revision > revision;
+        self.pending.range(start..).map(move |pending| {
+            let since = if std::mem::take(&mut lacks_marks) { Timestamp::default() } else { pending.mark.since };
+            Mark { since, ..pending.mark }
+        })
     }
 
-    /// Halves the resolution, so that the memory is bounded however long nothing is archived.
+    /// Keeps one mark per period, so that the memory is bounded however long nothing is archived. The period is a
+    /// power of two, so old marks stay as dense as new ones.
     fn thin_out(&mut self) {
-        let pairs = self.pending.make_contiguous().chunks(2);
-        let merged = pairs.map(|pair| {
-            let mark = Mark { since: pair[0].mark.since, ..pair[pair.len() - 1].mark };
-            PendingMark { mark, uptime: pair[0].uptime }
+        let marks = self.pending.make_contiguous();
+        let span = marks[marks.len() - 1].uptime.saturating_sub(marks[0].uptime);
+        let period_ms = (span.as_millis() / (marks.len() as u128 / 2) + 1).next_power_of_two();
+        let period_of = |pending: &PendingMark| pending.uptime.as_millis() / period_ms;
+        let merged = marks.chunk_by(|a, b| period_of(a) == period_of(b)).map(|group| {
+            let mark = Mark { since: group[0].mark.since, ..group[group.len() - 1].mark };
+            PendingMark { mark, uptime: group[0].uptime }
         });
         self.pending = merged.collect();
     }

@@ -148,10 +148,15 @@ impl fmt::Display for ObjectName {
                 write!(f, "{timeline}/log/{index:020}-{first:020}-r{revision}-t{time}-x{checksum:08x}")
             }
             Self::Restore(RestoreName { restores, first_revision }) => {
-                write!(f, "restores/{restores:05}-r{first_revision}")
+                write!(f, "{}{restores:05}-r{first_revision}", RestoreName::PREFIX)
             }
         }
     }
+}
+
+impl RestoreName {
+    /// The folder of these objects.
+    pub const PREFIX: &str = "restores/";
 }
 
 fn parse_base(text: &str) -> Option<BaseName> {

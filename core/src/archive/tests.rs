@@ -172,6 +172,8 @@ fn a_time_is_restored_only_if_the_marks_tell_what_preceded_it() {
 
     let restart = Mark { point: Point { revision: 10, ..point(90) }, ..mark(90, 0) };
     assert_eq!(point_at(at(62), point(1), &[restart]), Ok(point(1)), "no revision was written meanwhile");
+    let unknown = PlanError::UnknownTime { time: at(62), before: point(1), after: point(91) };
+    assert_eq!(point_at(at(62), point(1), &[restart, mark(91, 0)]), Err(unknown), "the node then caught up");
 }
 
 #[test]
@@ -260,9 +262,13 @@ fn only_changes_get_marks_and_their_number_is_bounded() {
     for index in 3..100_000 {
         observe(&mut marks, index, index + 5);
     }
-    let pending: Vec<_> = marks.marks_from(0).collect();
+    let pending: Vec<_> = marks.marks_from(0, Some(10)).collect();
     assert!(pending.len() <= 36_000);
     assert_eq!((marks.oldest_change(), marks.archived()), (Some(Duration::from_secs(3)), Some(1)));
     assert_eq!((pending[0].since, pending[pending.len() - 1].point.index), (at(2), 99_999));
     assert!(pending.windows(2).all(|pair| pair[1].since == pair[0].point.time));
+    assert!(pending.iter().all(|mark| mark.point.time.since(mark.since).as_secs() <= 9), "old marks stay dense");
+
+    let first_since = |revision| marks.marks_from(0, revision).next().map(|mark| mark.since);
+    assert_eq!(first_since(Some(9)), Some(Timestamp::default()), "the archive has lost a released write");
 }

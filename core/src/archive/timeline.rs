@@ -252,13 +252,10 @@ pub fn point_at(time: Timestamp, from: Point, marks: &[Mark]) -> Result<Point, P
     for mark in marks.iter().filter(|mark| mark.point.index > from.index) {
         if mark.point.time <= time {
             before = mark.point;
-        } else if time.since(mark.since) > TIME_TOLERANCE
-            && mark.point.revision != before.revision
-            && time != before.time
-        {
-            return Err(PlanError::UnknownTime { time, before, after: mark.point });
-        } else {
+        } else if time.since(mark.since) <= TIME_TOLERANCE || time == before.time {
             break;
+        } else if mark.point.revision != before.revision {
+            return Err(PlanError::UnknownTime { time, before, after: mark.point });
         }
     }
     Ok(before)

@@ -18,7 +18,7 @@ crate::tuning! {
         base_interval_min: Duration = secs(15 * 60), drawn secs(1)..=secs(4);
         /// After this time, any change causes a new base, so that the retention can delete the old one.
         base_interval_max: Duration = secs(24 * 60 * 60), drawn secs(2)..=secs(8);
-        /// A node keeps at most this many marks: an hour of them, before it halves their resolution.
+        /// A node keeps at most this many marks: an hour of them, before it reduces their resolution.
         marks_max: usize = 36_000, drawn 4..=64;
         /// Entries that change nothing are archived once there are this many, so that the log can be purged.
         unmarked_entries_max: u64 = 10_000, drawn 1..=8;

@@ -117,6 +117,8 @@ archive:
     schedule: "47 4 * * *"
     # The limit of an emptyDir, which must hold the whole state. Default: storage.size.
     scratchSize: ""
+    # If the archive has several timelines, and none succeeds the others: see `quorate backup list`.
+    timeline: ""
   # With `replicas: 0`, restores this state: newest, a revision, or a time such as 2027-01-01T09:30:00Z.
   restore: ""
   # For that restore, if it could mean several timelines: see `quorate backup list`.

@@ -97,6 +97,9 @@ pub struct Progress {
     pub verified: Option<Point>,
     /// The bytes of the restored state that it has written, after the replay.
     pub written_bytes: u64,
+    /// Whether only revisions could be compared, because the cluster has no digest. That is so if an earlier version
+    /// has created it from etcd's data.
+    pub lacks_digests: bool,
 }
 
 impl Archive {
@@ -139,6 +142,10 @@ impl Archive {
     /// The file cannot be read, or has no valid key.
     pub fn identity_file(self, path: impl AsRef<Path>) -> Result<Self, ArchiveError> {
         let path = path.as_ref();
+        if path.to_string_lossy().to_ascii_uppercase().contains("AGE-SECRET-KEY-") {
+            let why = "the identity must be the name of a file, not the secret key itself";
+            return Err(ArchiveError::Config(why.to_owned()));
+        }
         let invalid = |why: &dyn fmt::Display| ArchiveError::Config(format!("{}: {why}", path.display()));
         let text = read_text(path).map_err(|error| invalid(&error))?;
         self.identity(text).map_err(|error| invalid(&error))
@@ -185,8 +192,12 @@ impl Archive {
     /// Lists all objects, which begins every operation.
     async fn catalog(&self) -> Result<Catalog, ArchiveError> {
         *lock(&self.progress) = Progress::default();
+        self.catalog_of("").await
+    }
+
+    async fn catalog_of(&self, prefix: &str) -> Result<Catalog, ArchiveError> {
         let mut catalog = Catalog::default();
-        let mut objects = list_all(self.bucket.clone(), String::new(), String::new());
+        let mut objects = list_all(self.bucket.clone(), prefix.to_owned(), String::new());
         while let Some(object) = objects.try_next().await.map_err(ArchiveError::Bucket)? {
             catalog.add(&object.name, object.bytes);
         }

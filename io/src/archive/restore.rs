@@ -93,11 +93,13 @@ impl Replayed {
     /// that a new cluster starts. So use each such backup for only one cluster.
     ///
     /// # Errors
-    /// The temporary files cannot be read.
+    /// The temporary files cannot be read, or the archive cannot be listed.
     pub async fn into_backup(self) -> Result<ArchiveBackup, ArchiveError> {
         let Self { archive, located, state: PinnedState { mut manifest, mut chunks, view }, scratch, .. } = self;
-        let skip = scratch.store.skip_revisions(&view, located.revision_max)?;
-        let restores = view.restores().max(located.restores_max.into());
+        // Another restore may have finished during the replay.
+        let records = archive.catalog_of(RestoreName::PREFIX).await?;
+        let skip = scratch.store.skip_revisions(&view, located.revision_max.max(records.revision_max()))?;
+        let restores = view.restores().max(located.restores_max.max(records.restores_max()).into());
         let mut rows: BTreeMap<_, _> =
             skip.rows.into_iter().map(|(key, row)| (Bytes::copy_from_slice(&stored(&key)), row)).collect();
         // The new cluster counts its own restore.

@@ -128,13 +128,15 @@ impl ScratchStore {
     /// Checks that the current state is the expected one.
     pub(super) fn check(&self, Checkpoint { point, digest, source }: Checkpoint) -> Result<(), ArchiveError> {
         let own = self.store.view().digest();
-        let has_digest = own == digest || own == Digest::UNKNOWN || digest == Digest::UNKNOWN;
-        let is_equal = has_digest && self.revision()? == point.revision;
+        let lacks_digests = own == Digest::UNKNOWN || digest == Digest::UNKNOWN;
+        let is_equal = (own == digest || lacks_digests) && self.revision()? == point.revision;
         if self.applied() != point.index || !(is_equal || self.archive.ignores_digests) {
             let url = self.archive.url.clone();
             return Err(ArchiveError::Diverged { url, object: source.to_string(), index: point.index });
         }
-        lock(&self.archive.progress).verified = Some(point);
+        let mut progress = lock(&self.archive.progress);
+        progress.verified = Some(point);
+        progress.lacks_digests |= lacks_digests;
         Ok(())
     }
 }

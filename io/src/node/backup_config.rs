@@ -90,8 +90,8 @@ impl BackupConfig {
         &self.url
     }
 
-    pub(crate) fn is_encrypted(&self) -> bool {
-        !self.recipients.is_empty()
+    pub(crate) fn recipients(&self) -> &[String] {
+        &self.recipients
     }
 }
 

@@ -47,6 +47,8 @@ pub(crate) struct NodeContext {
     pub(crate) round_trip_us: AtomicU64,
     pub(crate) pauses: PauseMeter,
     pub(crate) archive_position: Mutex<ArchivePosition>,
+    /// The highest commit index that a leader has sent. It is ahead of this node's own while the node catches up.
+    pub(crate) leader_commit: AtomicU64,
 }
 
 /// How far continuous backup is. The leader's archiver sets it, and followers copy it from the leader's pings.

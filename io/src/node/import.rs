@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use quorate_core::bootstrap::BootstrapRecord;
 use quorate_core::snapshot::{Manifest, Part, PartReader, SnapshotError};
-use quorate_core::{FEATURE_LEVEL, LogId, StoredMembership};
+use quorate_core::{Digest, FEATURE_LEVEL, LogId, StoredMembership};
 
 use crate::snapshot::{ReceivedSnapshot, SnapshotReceiver};
 use crate::store::StoreError;
@@ -75,5 +75,7 @@ fn restored_manifest(manifest: &Manifest, record: &BootstrapRecord) -> Manifest 
     let made_by = &manifest.membership.membership;
     let record = record.clone().with_versions(made_by.machine_version(), made_by.feature_level().max(FEATURE_LEVEL));
     let membership = StoredMembership { log_id: applied, membership: record.membership() };
-    Manifest { applied, membership, digest: manifest.digest }
+    // A state from etcd has no digest. All members start with this state, so they can start one.
+    let digest = if manifest.digest == Digest::UNKNOWN { Digest::NOTHING } else { manifest.digest };
+    Manifest { applied, membership, digest }
 }

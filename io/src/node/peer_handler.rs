@@ -109,6 +109,7 @@ impl PeerHandler {
         let vote = request.vote;
         self.promise_to(&vote)?;
         self.node.leaders.record_append(&vote);
+        self.node.leaders.record_commit(&request);
         let response = consensus.append(request).await?;
         if !matches!(response, AppendResponse::HigherVote(_)) {
             self.node.leaders.record_contact(vote.node, vote.term);
@@ -253,6 +254,8 @@ impl PeerService for PeerHandler {
             }
             ready(is_accepted && node.leaders.promise_to(&request.vote))
         });
+        let leaders = self.node.leaders.clone();
+        let requests = requests.inspect(move |request| leaders.record_commit(request));
         let responses = self.node.ctx.consensus.append_all(requests.boxed());
         let last = once(async move { rejected.load(Ordering::Acquire) }).filter(|rejected| ready(*rejected));
         responses.chain(last.map(|_| AppendResponse::DiskFull)).boxed()

@@ -19,8 +19,10 @@ quorate_core::tuning! {
         object_bytes: usize = 7 << 20, drawn 256..=8 << 10;
         /// The entries that are read and compressed in one step.
         block_bytes: usize = 256 << 10, drawn 64..=1 << 10;
-        /// How long an upload, a listing or a round of deletions may take. A base gets more time for its size.
+        /// How long an upload, a listing or a round of deletions may take. An upload gets more time for its size.
         timeout: Duration = secs(10 * 60), drawn secs(2)..=secs(4);
+        /// A node keeps at most this many entries for the archive, because each needs 72 bytes of memory.
+        kept_entries_max: u64 = 1_000_000, drawn 20..=200;
         /// How often the leader lists its timeline again.
         listing_interval: Duration = secs(60 * 60), drawn secs(4)..=secs(10);
         /// How long a stopping leader waits for its last upload.

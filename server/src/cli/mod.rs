@@ -209,7 +209,7 @@ impl Invocation {
             Some(CliCommand::Ready(ready)) => admin(AdminCmd::Ready(ready)),
             Some(CliCommand::Bench(bench)) => Self::Bench(bench),
             Some(CliCommand::Restore { file, options, node }) => {
-                Self::restore(file, ServerConfig { restore: options, ..node.config()? })?
+                Self::restore(file, ServerConfig { restore: options, ..node.without_backup().config()? })?
             }
             None => Self::Serve(Box::new(cli.node.config()?)),
         })

@@ -7,6 +7,15 @@ of its keys can be missing.
 {{- mergeOverwrite $defaults (deepCopy (.Values.archive | default dict)) | toYaml }}
 {{- end }}
 
+{{/* A Job reaches the bucket through the same proxy as the nodes. */}}
+{{- define "quorate.proxyEnv" -}}
+{{- range $name, $value := .Values.extraEnv }}
+{{- if hasSuffix "_PROXY" (upper $name) }}
+- {name: {{ $name }}, value: {{ quote $value }}}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{/* The templates below take that value. */}}
 
 {{/* The variables with which a node or a Job reaches the bucket. */}}

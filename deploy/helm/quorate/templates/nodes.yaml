@@ -187,6 +187,8 @@ spec:
             {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /data}
+            # For `quorate revert`.
+            - {name: tmp, mountPath: /tmp}
             {{- if $tls.enabled }}
             - {name: secrets, mountPath: /secrets, readOnly: true}
             {{- end }}
@@ -196,8 +198,8 @@ spec:
             {{- if $archive.url }}
             {{- include "quorate.bucketMounts" $archive | trim | nindent 12 }}
             {{- end }}
-      {{- if or $tls.enabled .Values.auth.enabled $archive.url }}
       volumes:
+        - {name: tmp, emptyDir: {}}
         {{- if $tls.enabled }}
         - {name: secrets, secret: {secretName: {{ $tls.existingSecret }}, defaultMode: 0440}}
         {{- end }}
@@ -209,7 +211,6 @@ spec:
         {{- if $archive.url }}
         {{- include "quorate.bucketVolumes" $archive | trim | nindent 8 }}
         {{- end }}
-      {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -30,6 +30,7 @@ spec:
             {{- include "quorate.identityEnv" . | nindent 12 }}
             {{- if $archive.restore }}
             {{- include "quorate.archiveReaderEnv" $archive | trim | nindent 12 }}
+            {{- include "quorate.proxyEnv" . | trim | nindent 12 }}
             {{- end }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}

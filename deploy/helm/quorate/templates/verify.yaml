@@ -26,10 +26,11 @@ spec:
           containers:
             - name: verify
               {{- include "quorate.container" . | nindent 14 }}
-              args: [verify, {{ quote $archive.url }}, --newest]
+              args: [verify, {{ quote $archive.url }}, --newest{{ with $archive.verify.timeline }}, --timeline, {{ quote . }}{{ end }}]
               env:
                 - {name: TMPDIR, value: /scratch}
                 {{- include "quorate.archiveReaderEnv" $archive | trim | nindent 16 }}
+                {{- include "quorate.proxyEnv" . | trim | nindent 16 }}
               # A replay runs the state machine and the store, as a node does.
               resources:
                 {{- toYaml .Values.resources | nindent 16 }}

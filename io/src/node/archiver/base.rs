@@ -9,7 +9,7 @@ use quorate_core::archive::{BaseName, NodeTime, ObjectEncoder, ObjectName, Point
 use quorate_core::probe;
 
 use super::status::Activity;
-use super::{Archiver, Backoff, POLL_INTERVAL, with_timeout};
+use super::{Archiver, Backoff, POLL_INTERVAL, timeout_for, with_timeout};
 use crate::node::disk::durable_state;
 use crate::platform::{AsyncRuntime, Instant, Runtime, Select2};
 use crate::raft::state_machine::{BackgroundJob, BackgroundKind};
@@ -19,8 +19,6 @@ use crate::tuning::node::ARCHIVER;
 
 /// The longest pause after a failure. Each attempt may read the whole store.
 const RETRY_MAX: Duration = Duration::from_secs(60);
-/// A base pins files of the store, so its upload is cancelled if it is slower than this on average.
-const BYTES_PER_SECOND_MIN: u64 = 256 << 10;
 
 /// What the head of the timeline needs.
 struct Maintenance {
@@ -41,10 +39,12 @@ impl Archiver {
                 let result = self.upload_base(timeline).await;
                 self.report(Activity::Base, &result);
                 base_backoff.record(&result);
-            } else if let Some(base) = oldest_needed.filter(|base| Some((timeline, *base)) != deleted_before)
+            }
+            if let Some(base) = oldest_needed.filter(|base| Some((timeline, *base)) != deleted_before)
                 && retention_backoff.is_over()
+                && self.ctx.is_leader()
             {
-                let result = with_timeout(self.delete_before(timeline, base)).await;
+                let result = with_timeout(0, self.delete_before(timeline, base)).await;
                 self.report(Activity::Retention, &result);
                 retention_backoff.record(&result);
                 deleted_before = result.ok().map(|()| (timeline, base));
@@ -114,7 +114,7 @@ impl Archiver {
 
     /// Returns the reason once an upload must release the files that it pins.
     async fn base_is_too_costly(&self) -> String {
-        let timeout = ARCHIVER.timeout.get() + Duration::from_secs(self.ctx.store.file_bytes() / BYTES_PER_SECOND_MIN);
+        let timeout = timeout_for(self.ctx.store.file_bytes());
         let disk_fills = async {
             while !self.space.disk_full() {
                 Runtime::sleep(POLL_INTERVAL).await;

@@ -20,6 +20,8 @@ use crate::tuning::node::ARCHIVER;
 
 /// The longest pause after a failure.
 const RETRY_MAX: Duration = Duration::from_secs(5);
+/// Entries count as corrupt after this many failed reads in a row.
+const READ_FAILURES_MAX: u32 = 4;
 
 /// The next part of the log.
 struct LogUpload {
@@ -27,6 +29,8 @@ struct LogUpload {
     first: u64,
     /// The last is at its last entry.
     marks: Vec<Mark>,
+    /// After a restart there are no marks at which to cut, so this can be the size of the whole log.
+    bytes: usize,
 }
 
 /// What the leader's uploads have taught it.
@@ -36,6 +40,8 @@ struct LogHistory {
     uploaded_at: Option<Moment>,
     /// The entries before this index may be corrupt.
     first_intact: u64,
+    /// How many uploads since the last successful one could not read the log.
+    read_failures: u32,
 }
 
 impl Archiver {
@@ -49,9 +55,9 @@ impl Archiver {
             };
             let is_listed = lock(&self.state).listed.as_ref().is_some_and(|listed| listed.term == term);
             let result = if !is_listed {
-                with_timeout(self.list_timeline(term)).await
+                with_timeout(0, self.list_timeline(term)).await
             } else if let Some(upload) = self.due_upload(&history) {
-                with_timeout(self.upload_log(upload, &mut history)).await
+                with_timeout(upload.bytes as u64, self.upload_log(upload, &mut history)).await
             } else {
                 // A gap may have taken the entries whose upload has failed.
                 lock(&self.stats).errors.remove(&Activity::Log);
@@ -82,45 +88,52 @@ impl Archiver {
         }
         let first = listed.head.next_index()?;
         let mut marks = Vec::new();
+        let mut bytes = 0;
         let mut is_full = false;
-        for mark in state.marks.marks_from(first) {
+        for mark in state.marks.marks_from(first, listed.head.last_log().map(|log| log.last.revision)) {
             marks.push(mark);
-            is_full = ARCHIVER.object_bytes.is_reached_by(self.ctx.log.bytes_within(first, mark.point.index));
+            bytes = self.ctx.log.bytes_within(first, mark.point.index);
+            is_full = ARCHIVER.object_bytes.is_reached_by(bytes);
             if is_full {
                 break;
             }
         }
         let is_time = history.uploaded_at.is_none_or(|at| at.elapsed() >= self.config.interval);
         let is_due = is_full || is_time || state.marks.is_requested(first);
-        (is_due && !marks.is_empty()).then_some(LogUpload { timeline: listed.timeline, first, marks })
+        (is_due && !marks.is_empty()).then_some(LogUpload { timeline: listed.timeline, first, marks, bytes })
     }
 
     async fn upload_log(self: &Arc<Self>, upload: LogUpload, history: &mut LogHistory) -> io::Result<()> {
         let started = Moment::now();
-        let LogUpload { timeline, first, marks } = upload;
+        let LogUpload { timeline, first, marks, .. } = upload;
         let last = marks.last().expect("an upload has a mark").point;
-        let is_corrupt = Arc::new(AtomicBool::new(false));
+        let is_unreadable = Arc::new(AtomicBool::new(false));
         let uploaded = async {
-            let note = is_corrupt.clone();
-            let note_corruption = move |error: &io::Error| {
+            let note = is_unreadable.clone();
+            let note_failure = move |error: &io::Error| {
                 note.store(error.kind() != io::ErrorKind::ResourceBusy, Ordering::Relaxed);
             };
-            let checksum = self.entry_checksum(last.index).await.inspect_err(&note_corruption)?;
+            let checksum = self.entry_checksum(last.index).await.inspect_err(&note_failure)?;
             let name = LogName { last, first, checksum };
             let (encoder, start) = ObjectEncoder::start(ObjectName::Log(timeline, name), &marks);
             let job = self.ctx.store.background_job(BackgroundKind::Backup);
             let blocks = LogBlocks { log: self.ctx.log.clone(), job, next: first, last: last.index };
-            let blocks = stream::try_unfold((blocks, Some(encoder)), LogBlocks::next).inspect_err(note_corruption);
+            let blocks = stream::try_unfold((blocks, Some(encoder)), LogBlocks::next).inspect_err(note_failure);
             let bytes =
                 self.put(ObjectName::Log(timeline, name), stream::iter([Ok(start)]).chain(blocks).boxed()).await?;
             Ok(Stored { name, bytes })
         };
         let uploaded: io::Result<_> = uploaded.await;
-        if is_corrupt.load(Ordering::Relaxed) && self.ctx.log.first_kept() <= first {
+        if is_unreadable.load(Ordering::Relaxed) && self.ctx.log.first_kept() <= first {
+            history.read_failures += 1;
+        }
+        if history.read_failures == READ_FAILURES_MAX {
             probe!("archive: the log to upload is corrupt");
             history.first_intact = last.index + 1;
+            history.read_failures = 0;
         }
         let stored = uploaded?;
+        history.read_failures = 0;
         history.uploaded_at = Some(started);
         self.with_head(timeline, |head| head.add_log(stored));
         self.release_marks();

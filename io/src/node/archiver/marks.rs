@@ -1,5 +1,7 @@
 //! Records marks for the applied state, and releases those that are archived.
 
+use std::sync::atomic::Ordering;
+
 use quorate_core::archive::{Observation, Point, Timestamp};
 
 use super::{Archiver, POLL_INTERVAL};
@@ -9,11 +11,13 @@ use crate::sync::lock;
 
 impl Archiver {
     pub(super) async fn record_marks(&self) {
-        let mut committed = None;
+        let mut committed = 0;
         loop {
             // A node that lags would claim that the cluster was idle meanwhile.
-            let is_current = self.leaders.check_leader().is_ok() && self.ctx.store.applied() >= committed;
-            committed = self.ctx.log.committed();
+            let applied = self.ctx.store.applied().map_or(0, |last| last.index);
+            let is_current = self.leaders.check_leader().is_ok() && applied >= committed;
+            committed = self.ctx.log.committed().map_or(0, |last| last.index);
+            committed = committed.max(self.ctx.leader_commit.load(Ordering::Relaxed));
             self.observe(is_current.then(Runtime::wall_time)).await;
             self.release_marks();
             Runtime::sleep(POLL_INTERVAL).await;

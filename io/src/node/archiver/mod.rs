@@ -39,6 +39,8 @@ use crate::tuning::node::ARCHIVER;
 
 /// How often a node records a mark, and the leader looks for work.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// An upload is cancelled if it is slower than this on average.
+const BYTES_PER_SECOND_MIN: u64 = 256 << 10;
 
 /// A node's part in continuous backup.
 pub(crate) struct Archiver {
@@ -145,9 +147,14 @@ impl Archiver {
     }
 }
 
+/// How long work may take that uploads this many bytes.
+fn timeout_for(bytes: u64) -> Duration {
+    ARCHIVER.timeout.get() + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)
+}
+
 /// A directory on a network file system can hang without an error.
-async fn with_timeout(work: impl Future<Output = io::Result<()>> + Send) -> io::Result<()> {
-    let timeout = ARCHIVER.timeout.get();
+async fn with_timeout(bytes: u64, work: impl Future<Output = io::Result<()>> + Send) -> io::Result<()> {
+    let timeout = timeout_for(bytes);
     let result = Runtime::timeout(timeout, Box::pin(work)).await;
     ARCHIVER.timeout.record(result.is_err());
     result.unwrap_or_else(|_| {

@@ -16,8 +16,8 @@ use crate::sync::lock;
 pub struct BackupStatus {
     /// The URL of the archive.
     pub url: String,
-    /// Whether the archive is encrypted.
-    pub is_encrypted: bool,
+    /// The public keys to which the archive is encrypted; none if it is not encrypted.
+    pub recipients: Vec<String>,
     /// The configured [interval](crate::BackupConfig::interval).
     pub interval: Duration,
     /// The age of the oldest write that the archive cannot restore yet; zero if there is none. It is at most this
@@ -74,7 +74,7 @@ impl Archiver {
         let listed = state.listed.as_ref().filter(|listed| Some(listed.term) == term);
         BackupStatus {
             url: self.config.url().to_owned(),
-            is_encrypted: self.config.is_encrypted(),
+            recipients: self.config.recipients().to_vec(),
             interval: self.config.interval,
             lag: state.marks.oldest_change().map_or(Duration::ZERO, |at| self.started.elapsed().saturating_sub(at)),
             archived_index: state.marks.archived(),

@@ -15,7 +15,7 @@ use crate::platform::{AsyncRuntime, Moment, Runtime, WatchReceiver};
 use crate::raft::consensus::RaftStopped;
 use crate::raft::streams::AppendStreams;
 use crate::sync::lock;
-use crate::tuning::node::FOLLOWERS;
+use crate::tuning::node::{ARCHIVER, FOLLOWERS};
 
 /// How often the log is purged.
 const PURGE_INTERVAL: Duration = Duration::from_millis(100);
@@ -161,7 +161,9 @@ impl LogCompactor {
     /// yet to learn of it keeps what it has.
     fn needed_for_archive(&self, purged: Option<u64>) -> Option<u64> {
         self.ctx.config.backup.as_ref()?;
-        lock(&self.ctx.archive_position).next_upload.or(Some(purged.map_or(0, |last| last + 1)))
+        let first = lock(&self.ctx.archive_position).next_upload.unwrap_or(purged.map_or(0, |last| last + 1));
+        let entries = self.ctx.store.applied().map_or(0, |last| last.index.saturating_sub(first));
+        (!ARCHIVER.kept_entries_max.is_exceeded_by(entries)).then_some(first)
     }
 
     /// Removes and logs the slow followers that have recovered.

@@ -10,8 +10,10 @@
 //!
 //! Each change is logged once: the new leader, the cause of the change, and the loss of a quorum.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use quorate_core::wire::AppendRequest;
 use quorate_core::{ClusterId, Membership, NodeId, Vote, probe};
 
 use super::LeaderState;
@@ -77,6 +79,11 @@ impl LeaderState {
         if self.ctx.consensus.has_vote(vote) {
             self.record_contact(vote.node, vote.term);
         }
+    }
+
+    /// Records the commit index of an append.
+    pub(crate) fn record_commit(&self, request: &AppendRequest) {
+        self.ctx.leader_commit.fetch_max(request.leader_commit.map_or(0, |commit| commit.index), Ordering::Relaxed);
     }
 
     /// A leader counts as in contact with itself.

@@ -295,6 +295,7 @@ async fn assemble(
         round_trip_us: AtomicU64::new(0),
         pauses: PauseMeter::default(),
         archive_position: Mutex::default(),
+        leader_commit: AtomicU64::new(0),
     };
     let inner = NodeInner::new(ctx, announcement, streams, opened.local_writes, quiet.is_none() && !is_admitted);
     serve_copies(&inner.fanout, &inner.ctx.store);

@@ -587,12 +587,9 @@ impl LogStore {
     /// The last index to purge so that the newest `keep_bytes` remain; `None` if the log is no larger.
     pub fn purge_point(&self, keep_bytes: usize) -> Option<u64> {
         let state = lock(&self.shared.state);
-        let mut kept = 0;
-        let over = state.slots.iter().rev().find(|slot| {
-            kept += slot.size;
-            kept > keep_bytes
-        });
-        over.map(|slot| slot.id.index)
+        let end = state.slots.back()?.end;
+        let excess_count = state.slots.partition_point(|slot| end - slot.start() > keep_bytes as u64);
+        Some(state.slots[excess_count.checked_sub(1)?].id.index)
     }
 
     /// Seals the last batch whenever the log has been idle for a while.

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use quorate::archive::{Archive, ArchiveError, PlanError, Progress};
 use quorate_store::inside::util::units;
 
+use super::eprint_line;
 use super::error::{AdminError, CmdResult};
 use super::progress::{ProgressLine, bytes_progress};
 
@@ -44,7 +45,11 @@ pub(crate) async fn with_progress<T, E>(archive: &Archive, work: impl Future<Out
 where
     AdminError: From<E>,
 {
-    Ok(ProgressLine::during(work, || progress_line(archive.progress())).await?)
+    let output = ProgressLine::during(work, || progress_line(archive.progress())).await?;
+    if archive.progress().lacks_digests {
+        eprint_line("warning: the cluster has no digest, so only checksums and revisions were verified");
+    }
+    Ok(output)
 }
 
 fn progress_line(progress: Progress) -> String {

@@ -14,14 +14,14 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// The flags for continuous backup.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct BackupArgs {
     /// Archive every write continuously, to s3://bucket/prefix or file:///directory; the same on every member
-    #[arg(long, env = "QUORATE_BACKUP_TO", value_name = "URL")]
+    #[arg(long, env = "QUORATE_BACKUP_TO", hide_env_values = true, value_name = "URL")]
     backup_to: Option<String>,
 
     /// Encrypt the archive to these public keys, as age-keygen prints them
-    #[arg(long, env = "QUORATE_BACKUP_RECIPIENT", value_name = "KEY,…")]
+    #[arg(long, env = "QUORATE_BACKUP_RECIPIENT", hide_env_values = true, value_name = "KEY,…")]
     backup_recipient: Vec<CommaList<String>>,
 
     /// Do not encrypt the archive, although it holds every value that was ever written

@@ -19,7 +19,7 @@ pub(crate) fn apply(command: Command, subcommand: Option<&str>) -> ConfigResult<
     for arg in read.into_iter().flat_map(Command::get_arguments) {
         let Some((name, value)) = variable(arg) else { continue };
         let is_list = arg.get_value_names().is_some_and(|names| names.iter().any(|name| name.ends_with(LIST_SUFFIX)));
-        check(&name, if is_list { value.trim() } else { &value })?;
+        check(&name, if is_list { value.trim() } else { &value }, arg.is_hide_env_values_set())?;
     }
     let command = if subcommand.is_some() { command.mut_args(|arg| arg.env(None::<&'static str>)) } else { command };
     Ok(without_empty(command))
@@ -39,14 +39,16 @@ fn variable(arg: &Arg) -> Option<(String, String)> {
     Some((name, value))
 }
 
-fn check(name: &str, value: &str) -> ConfigResult<()> {
+/// A hidden value may be a secret that was given by mistake.
+fn check(name: &str, value: &str, is_hidden: bool) -> ConfigResult<()> {
     let is_quoted = |quote| value.len() > 1 && value.starts_with(quote) && value.ends_with(quote);
     let around = match value {
         _ if is_quoted('"') || is_quoted('\'') => "quotes",
         _ if value.trim() != value => "blanks or line ends",
         _ => return Ok(()),
     };
-    let text = format!("{name} {value:?}: there are {around} around the value, which would be part of it; remove them");
+    let shown = if is_hidden { String::new() } else { format!(" {value:?}") };
+    let text = format!("{name}{shown}: there are {around} around the value, which would be part of it; remove them");
     Err(ConfigError::Usage(text))
 }
 
@@ -132,10 +134,11 @@ mod tests {
     #[test]
     fn quoted_or_padded_values_are_rejected() {
         for value in ["\"/data\"", "'a'", "/data ", "a\n"] {
-            assert!(check("QUORATE_DATA_DIR", value).is_err(), "{value:?}");
+            assert!(check("QUORATE_DATA_DIR", value, false).is_err(), "{value:?}");
         }
+        assert!(!check("QUORATE_IDENTITY", "secret\n", true).unwrap_err().to_string().contains("secret"));
         for value in ["", "/data", "a \"b\"", "\""] {
-            assert_eq!(check("QUORATE_DATA_DIR", value), Ok(()), "{value:?}");
+            assert_eq!(check("QUORATE_DATA_DIR", value, false), Ok(()), "{value:?}");
         }
     }
 

@@ -273,6 +273,12 @@ impl CommonArgs {
 }
 
 impl NodeArgs {
+    /// For a command that archives nothing, so that the variables of a node or of `revert` cannot make it fail.
+    pub(crate) fn without_backup(mut self) -> Self {
+        self.common.backup = BackupArgs::default();
+        self
+    }
+
     pub(crate) fn config(mut self) -> ConfigResult<ServerConfig> {
         if !is_name(&self.name) {
             return Err(invalid_flag("--name", &self.name, NAME_RULE));

@@ -225,7 +225,7 @@ async fn shut_down(service: Service, mut resources: Resources) -> Result<(), Sto
 fn log_archive(node: &Node) {
     let Some(status) = node.backup_status() else { return };
     let archive = status.url.as_str();
-    if status.is_encrypted {
+    if !status.recipients.is_empty() {
         tracing::info!(archive, "continuous backup is on, and encrypted");
     } else {
         tracing::warn!(

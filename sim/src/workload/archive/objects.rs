@@ -25,10 +25,18 @@ impl ArchivedRun<'_> {
         let changes = self.bucket.state().changes.clone();
         let mut sizes = BTreeMap::new();
         let mut terms = BTreeSet::new();
+        // A base that arrives after a newer one may have missed the retention, which has deleted its log.
+        let mut late_bases = Vec::new();
         for Change { at_ns, name, content } in changes {
             match (ObjectName::parse(&name), content) {
                 (Some(ObjectName::Log(timeline, log)), Some(content)) if timeline == self.archived.timeline => {
                     terms.extend(self.check_entries(timeline, log, &content)?);
+                    sizes.insert(name, content.len());
+                }
+                (Some(ObjectName::Base(timeline, base)), Some(content)) => {
+                    if timeline_of(&sizes, timeline).bases.last().is_some_and(|newest| newest.name > base) {
+                        late_bases.push(name.clone());
+                    }
                     sizes.insert(name, content.len());
                 }
                 (_, Some(content)) => _ = sizes.insert(name, content.len()),
@@ -41,6 +49,7 @@ impl ArchivedRun<'_> {
                 }
             }
         }
+        sizes.retain(|name, _| !late_bases.contains(name));
         let timeline = timeline_of(&sizes, self.archived.timeline);
         let has_overlap = timeline.logs.windows(2).any(|pair| pair[1].name.first <= pair[0].name.last.index);
         coverage.add(OVERLAPS, has_overlap.into());
@@ -125,7 +134,8 @@ impl ArchivedRun<'_> {
 
     /// Whether a node can have become the leader without the entries that the archive needs next.
     fn may_lose_log(&self) -> bool {
-        self.archived.has_installed_snapshot || self.plan.setup.log_kib_max > 0 || self.plan.has_disk_faults()
+        let is_limited = self.plan.setup.log_kib_max > 0 || self.plan.knobs.contains_key("archiver.kept_entries_max");
+        self.archived.has_installed_snapshot || is_limited || self.plan.has_disk_faults()
     }
 }
 

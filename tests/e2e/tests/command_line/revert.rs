@@ -152,6 +152,16 @@ fn a_key_comes_back_only_with_its_lease() {
 }
 
 #[test]
+fn a_key_that_a_new_lease_holds_is_left_alone() {
+    let (_cluster, sh, _) = one_node("cli-revert-locks");
+    let flags = format!("--prefix l/ --to-revision {} --yes", revision(&sh));
+    sh.ok("quorate put l/lock 1 --lease $(quorate lease grant 1h -o raw)");
+    assert_eq!(revert(&sh, &flags, 29)["skipped"]["leased"], json!({ "count": 1, "keys": ["l/lock"] }));
+    assert_eq!(contents(&sh, "l/").len(), 1);
+    assert_eq!(revert(&sh, &format!("{flags} --override-leases"), 0)["reverted"], 1);
+}
+
+#[test]
 fn changes_during_the_confirmation_are_not_overwritten() {
     let (_cluster, sh, _) = one_node("cli-revert-conflicts");
     if sh.run("script -qec true /dev/null").code != 0 {

@@ -53,7 +53,8 @@ fn first_names(
         if is_beyond(&names, count, &directory) {
             break;
         }
-        let Some(entries) = if_exists(fs::read_dir(root.join(&directory)))? else { continue };
+        let with_name = |error: io::Error| io::Error::new(error.kind(), format!("./{directory}: {error}"));
+        let Some(entries) = if_exists(fs::read_dir(root.join(&directory))).map_err(with_name)? else { continue };
         for entry in entries {
             cancellation.check()?;
             let entry = entry?;

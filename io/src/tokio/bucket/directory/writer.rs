@@ -4,7 +4,7 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -57,7 +57,14 @@ impl Write for FileWriter<'_> {
 impl ObjectWriter for FileWriter<'_> {
     fn commit(self: Box<Self>) -> io::Result<()> {
         self.file.sync_all()?;
-        create_directories(self.target.parent().expect("an object is below the root"))?;
+        let directory = self.target.parent().expect("an object is below the root");
+        let missing = Vec::from_iter(directory.ancestors().take_while(|directory| !directory.exists()));
+        create_directories(directory)?;
+        let owner = self.root.metadata()?;
+        for directory in missing {
+            // After a restore by root, the archive's owner must still be able to list it. Only root can do this.
+            let _ = lchown(directory, Some(owner.uid()), Some(owner.gid()));
+        }
         fs::rename(&self.temporary, &self.target)?;
         // Every level is synced, because another writer may have created a directory and not yet synced its parent.
         for path in self.target.ancestors().take_while(|path| *path != self.root) {

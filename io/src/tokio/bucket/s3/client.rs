@@ -189,8 +189,13 @@ pub(super) fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a 
     headers.get(name)?.to_str().ok()
 }
 
-/// At the trace level, the signer logs the access key, and ureq logs all bytes of a request.
+/// At the trace level, the signer logs the access key, and ureq logs all bytes of a request. This cannot silence a
+/// logger of the `log` crate, unless it forwards to `tracing`.
 fn without_logging<T>(work: impl FnOnce() -> T) -> T {
+    // The first dispatcher ends the fallback from `tracing` to `log`, on which the host may rely.
+    if !tracing::dispatcher::has_been_set() {
+        return work();
+    }
     tracing::dispatcher::with_default(&Dispatch::none(), work)
 }
 

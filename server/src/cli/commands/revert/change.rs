@@ -32,6 +32,8 @@ pub(super) enum SkipReason {
     Conflict,
     /// Without its lease, the key would never expire.
     LeaseEnded,
+    /// The key may be a lock, whose holder would not notice the change.
+    Leased,
     TooLarge,
     Forbidden,
 }

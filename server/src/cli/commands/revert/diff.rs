@@ -15,6 +15,7 @@ use crate::cli::common::{ClusterClient, CmdResult, ProgressLine, pluralize};
 pub(super) struct DiffOptions {
     pub(super) prefix: Bytes,
     pub(super) only_deleted: bool,
+    pub(super) override_leases: bool,
     pub(super) is_dry_run: bool,
     /// How many keys of each kind the report names.
     pub(super) listed_max: usize,
@@ -49,12 +50,17 @@ impl Difference {
             compared += 1;
             progress.show(|| format!("compared {}", pluralize(compared, "key")));
 
+            let current_lease = current_kv.as_ref().map_or(0, |current| current.lease);
             let Some(change) = Change::between(earlier_kv, current_kv) else { continue };
             if options.only_deleted && change.action() != Action::Create {
                 continue;
             }
             if leases.has_ended(change.lease).await? {
                 report.add_skipped(&change, SkipReason::LeaseEnded);
+                continue;
+            }
+            if current_lease != 0 && current_lease != change.lease && !options.override_leases {
+                report.add_skipped(&change, SkipReason::Leased);
                 continue;
             }
             report.add_planned(&change);

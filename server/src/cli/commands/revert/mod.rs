@@ -51,6 +51,9 @@ pub(crate) struct Revert {
     /// Only bring back deleted keys; leave all existing keys as they are
     #[arg(long)]
     only_deleted: bool,
+    /// Also delete or overwrite keys that have got another lease since, although they may be locks that are held
+    #[arg(long, conflicts_with = "only_deleted")]
+    override_leases: bool,
     /// Show the difference, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -71,6 +74,7 @@ impl Revert {
         let options = DiffOptions {
             prefix: key_bytes(self.prefix.as_deref().unwrap_or_default()).into(),
             only_deleted: self.only_deleted,
+            override_leases: self.override_leases,
             is_dry_run: self.dry_run,
             listed_max: self.show,
         };

@@ -11,8 +11,8 @@ use crate::cli::common::{Report, pluralize};
 use crate::escape::one_line;
 
 const ACTIONS: [Action; 3] = [Action::Create, Action::Update, Action::Delete];
-const REASONS: [SkipReason; 4] =
-    [SkipReason::Conflict, SkipReason::LeaseEnded, SkipReason::TooLarge, SkipReason::Forbidden];
+const REASONS: [SkipReason; 5] =
+    [SkipReason::Conflict, SkipReason::LeaseEnded, SkipReason::Leased, SkipReason::TooLarge, SkipReason::Forbidden];
 
 pub(super) struct RevertReport {
     to_revision: u64,
@@ -143,6 +143,7 @@ fn reason_name(reason: SkipReason) -> &'static str {
     match reason {
         SkipReason::Conflict => "conflict",
         SkipReason::LeaseEnded => "lease_ended",
+        SkipReason::Leased => "leased",
         SkipReason::TooLarge => "too_large",
         SkipReason::Forbidden => "forbidden",
     }
@@ -152,6 +153,7 @@ fn reason_text(reason: SkipReason) -> &'static str {
     match reason {
         SkipReason::Conflict => "changed by another client meanwhile",
         SkipReason::LeaseEnded => "the lease has ended",
+        SkipReason::Leased => "has another lease now, as a lock does; see --override-leases",
         SkipReason::TooLarge => "too large for a request",
         SkipReason::Forbidden => "permission denied",
     }

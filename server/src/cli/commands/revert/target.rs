@@ -13,6 +13,7 @@ use crate::cli::common::archive::with_progress;
 use crate::cli::common::{ClusterClient, CmdResult, bail, code};
 use crate::client::RestRequest;
 
+const FROM_VARIABLE: &str = "QUORATE_BACKUP_TO";
 const FROM_HINT: &str = "--from names the cluster's archive";
 
 /// The state to go back to.
@@ -26,7 +27,7 @@ pub(super) struct RevertTarget {
     #[arg(long, group = "point", value_name = "TIME")]
     to_time: Option<Timestamp>,
     /// The cluster's archive, for a time or a compacted revision: s3://bucket/prefix or file:///directory
-    #[arg(long, env = "QUORATE_BACKUP_TO", value_name = "URL")]
+    #[arg(long, env = FROM_VARIABLE, hide_env_values = true, value_name = "URL")]
     from: Option<String>,
     #[command(flatten)]
     archive: ArchiveFlags,
@@ -52,9 +53,13 @@ impl RevertTarget {
                 result => return result,
             }
         }
-        let state = ArchivedState::replay(&self.open("--timeline needs an archive")?, target).await?;
+        let archive = self.open("--timeline needs an archive")?;
+        let state = ArchivedState::replay(&archive, target).await?;
         if self.archive.timeline.is_none() {
             check_is_own(cluster, state.timeline()).await?;
+            if self.to_revision.is_some() {
+                check_is_last_branch(&archive, state.timeline()).await?;
+            }
         }
         Difference::compute(cluster, KeySource::Archive(Box::new(state)), options).await
     }
@@ -65,7 +70,10 @@ impl RevertTarget {
         if self.archive.timeline.is_some() {
             return Ok(None);
         }
-        let Some(time) = self.to_time else { return Ok(self.to_revision) };
+        let Some(time) = self.to_time else {
+            self.check_archive_has(cluster).await?;
+            return Ok(self.to_revision);
+        };
         let archive = self.open("the history has no times, so --to-time needs an archive, unlike --to-revision")?;
         let (timeline, point) = with_progress(&archive, archive.point_at(time)).await?;
         check_is_own(cluster, timeline).await?;
@@ -73,6 +81,23 @@ impl RevertTarget {
         let is_superseded = timelines.iter().any(|other| other.id.cluster == timeline.cluster && other.id > timeline);
         // The API cannot read the empty store's revision 0.
         Ok((!is_superseded && point.revision > 0).then_some(point.revision))
+    }
+
+    /// Whoever names an archive means the revision of its cluster. The variable is only a default, and an unreachable
+    /// bucket must not prevent a revert from the history.
+    async fn check_archive_has(&self, cluster: &mut ClusterClient) -> CmdResult<()> {
+        let Some(url) = self.from.as_ref().filter(|url| std::env::var(FROM_VARIABLE).as_ref() != Ok(url)) else {
+            return Ok(());
+        };
+        let archive = self.archive.open(url)?;
+        let timelines = with_progress(&archive, archive.list()).await?;
+        let own = cluster_id(cluster).await?;
+        match timelines.last() {
+            Some(last) if timelines.iter().all(|timeline| timeline.id.cluster.to_string() != own) => {
+                check_is_own(cluster, last.id).await
+            }
+            _ => Ok(()),
+        }
     }
 
     /// `why` is the error if there is no archive.
@@ -84,7 +109,7 @@ impl RevertTarget {
 
 /// A wrong URL, or a variable that is left over, must not replace the keys with those of another cluster.
 async fn check_is_own(cluster: &mut ClusterClient, timeline: TimelineId) -> CmdResult<()> {
-    let NodesResponse { cluster_id, .. } = cluster.fetch(&RestRequest::get("/cluster/nodes")).await?;
+    let cluster_id = cluster_id(cluster).await?;
     if timeline.cluster.to_string() != cluster_id {
         bail!(
             "the archive has this state from the cluster {}, but this is the cluster {cluster_id}; if that is \
@@ -93,4 +118,23 @@ async fn check_is_own(cluster: &mut ClusterClient, timeline: TimelineId) -> CmdR
         );
     }
     Ok(())
+}
+
+/// After a rollback of its disks, a cluster has used the same revisions for other states.
+async fn check_is_last_branch(archive: &Archive, timeline: TimelineId) -> CmdResult<()> {
+    let timelines = with_progress(archive, archive.list()).await?;
+    let is_later_branch =
+        |other: TimelineId| other > timeline && TimelineId { branch: timeline.branch, ..other } == timeline;
+    if timelines.iter().any(|other| is_later_branch(other.id)) {
+        bail!(
+            "the archive has this revision only from before a rollback of the cluster's disks; if that is intended, \
+             add --timeline {timeline}"
+        );
+    }
+    Ok(())
+}
+
+async fn cluster_id(cluster: &mut ClusterClient) -> CmdResult<String> {
+    let NodesResponse { cluster_id, .. } = cluster.fetch(&RestRequest::get("/cluster/nodes")).await?;
+    Ok(cluster_id)
 }

@@ -17,7 +17,7 @@ pub(super) fn status(facts: &ClusterFacts) -> Option<ArchiveStatus> {
     let archive = leaders.or_else(|| reports(facts).next())?;
     Some(ArchiveStatus {
         url: facts.is_for_root.then(|| archive.url.clone()),
-        encrypted: reports(facts).all(|report| report.is_encrypted),
+        encrypted: reports(facts).all(|report| !report.recipients.is_empty()),
         // Rounded up, so that 0 means that every write is archived.
         lag_seconds: lag_ms(facts).div_ceil(1000),
         newest_base: archive.newest_base.clone(),
@@ -74,11 +74,13 @@ fn unconfigured_members(facts: &ClusterFacts) -> Option<HealthFinding> {
 fn different_settings(facts: &ClusterFacts) -> Option<HealthFinding> {
     let mut configured = facts.members.iter().filter_map(|member| Some((&member.name, member.archive.as_ref()?)));
     let (first_name, first) = configured.next()?;
-    let differs =
-        |other: &ArchiveReport| other.location() != first.location() || other.is_encrypted != first.is_encrypted;
+    let differs = |other: &ArchiveReport| other.location() != first.location() || other.recipients != first.recipients;
     let (other_name, other) = configured.find(|(_, other)| differs(other))?;
-    let reason = if other.location() == first.location() {
+    let is_same_location = other.location() == first.location();
+    let reason = if is_same_location && (first.recipients.is_empty() || other.recipients.is_empty()) {
         format!("Only one of {first_name} and {other_name} encrypts the archive.")
+    } else if is_same_location {
+        format!("{first_name} and {other_name} encrypt the archive to different keys.")
     } else if facts.is_for_root {
         format!("{first_name} archives to {}, but {other_name} to {}.", first.location(), other.location())
     } else {

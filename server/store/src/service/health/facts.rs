@@ -1,6 +1,6 @@
 //! The inputs of the health evaluation, and the quorum arithmetic on them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate::{MissingPeer, NodeId, NodeStatus};
@@ -104,7 +104,8 @@ pub(super) struct Corruption {
 #[serde(default)]
 pub(super) struct ArchiveReport {
     pub(super) url: String,
-    pub(super) is_encrypted: bool,
+    /// Empty if the archive is not encrypted.
+    pub(super) recipients: BTreeSet<String>,
     pub(super) interval_ms: u64,
     pub(super) lag_ms: u64,
     pub(super) gaps: u64,

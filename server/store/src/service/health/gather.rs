@@ -232,7 +232,7 @@ fn archive_report(status: BackupStatus) -> ArchiveReport {
         .map(|base| ArchiveBase { time: date(base.time.unix_millis() / 1000), revision: base.revision });
     ArchiveReport {
         url: status.url,
-        is_encrypted: status.is_encrypted,
+        recipients: status.recipients.into_iter().collect(),
         interval_ms: micros(status.interval) / 1000,
         lag_ms: micros(status.lag) / 1000,
         gaps: status.gaps,

@@ -234,7 +234,8 @@ fn archiving(words: &str) -> ClusterFacts {
     let mut facts = ClusterFacts { is_for_root: true, ..cluster(words) };
     for member in &mut facts.members {
         let url = "s3://hidden/a".to_owned();
-        member.archive = Some(ArchiveReport { url, is_encrypted: true, interval_ms: 10_000, ..Default::default() });
+        let recipients = ["old".to_owned()].into();
+        member.archive = Some(ArchiveReport { url, recipients, interval_ms: 10_000, ..Default::default() });
     }
     facts
 }
@@ -273,7 +274,8 @@ fn problems_of_the_archive_degrade_health_but_leave_operations_safe() {
         (without_archive(lagging(2, 600_000), 1), Degraded, "Nothing is archived, because n1 leads"),
         (with_url("s3://hidden/b"), Degraded, "n1 archives to s3://hidden/a, but n3 to s3://hidden/b."),
         (with_url("s3://hidden/a/?region=b"), Healthy, "All 3"),
-        (with_archive(three(), 2, |it| it.is_encrypted = false), Degraded, "Only one of n1 and n2 encrypts"),
+        (with_archive(three(), 2, |it| it.recipients.clear()), Degraded, "Only one of n1 and n2 encrypts"),
+        (with_archive(three(), 2, |it| it.recipients = ["new".to_owned()].into()), Degraded, "to different keys"),
     ] {
         let health = expect(&facts, verdict, part);
         assert_eq!((marks(&health, |it| it.if_stopped.safe).as_str(), health.upgrade.safe), ("+++", true), "{part}");
