@@ -137,9 +137,12 @@ spec:
               memory: 512Mi
           volumeMounts:
             - {name: data, mountPath: /data}
+            # For `quorate revert`.
+            - {name: tmp, mountPath: /tmp}
             - {name: secrets, mountPath: /secrets, readOnly: true}
             - {name: auth, mountPath: /auth, readOnly: true}
       volumes:
+        - {name: tmp, emptyDir: {}}
         - {name: secrets, secret: {secretName: quorate-nodes, defaultMode: 0440}}
         - name: auth
           secret:

@@ -135,6 +135,10 @@ spec:
               memory: 512Mi
           volumeMounts:
             - {name: data, mountPath: /data}
+            # For `quorate revert`.
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - {name: tmp, emptyDir: {}}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -6,6 +6,9 @@ use super::{BaseName, LogName, Stored, Timestamp};
 use crate::probe;
 use crate::tuning::ARCHIVE;
 
+/// The log has outgrown its base at this multiple of its size. So bases add at most a quarter to what is uploaded.
+const LOG_PER_BASE_MAX: u64 = 4;
+
 /// A node's clocks.
 #[derive(Clone, Copy, Debug)]
 pub struct NodeTime {
@@ -112,7 +115,7 @@ impl Head {
         }
         // A base from a clock that was ahead must not suppress all others.
         let age = now.since(base.name.point.time).max(base.name.point.time.since(now));
-        if self.log_bytes > base.bytes {
+        if self.log_bytes / LOG_PER_BASE_MAX > base.bytes {
             ARCHIVE.base_interval_min.is_reached_by(age)
         } else {
             self.log_bytes > 0 && ARCHIVE.base_interval_max.is_reached_by(age)

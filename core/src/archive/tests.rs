@@ -228,7 +228,7 @@ fn a_base_is_due_when_the_log_has_outgrown_it_or_daily() {
     assert!(head.is_base_due(at(10), 9), "a new machine version");
     head.add_log(log(11, 11));
     assert!(!head.is_base_due(at(DAY_S), 8) && head.is_base_due(at(DAY_S + 10), 8));
-    head.add_log(Stored { bytes: 1_000, ..log(12, 12) });
+    head.add_log(Stored { bytes: 4_000, ..log(12, 12) });
     assert!(!head.is_base_due(at(900), 8) && head.is_base_due(at(910), 8));
 }
 

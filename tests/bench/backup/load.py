@@ -106,6 +106,8 @@ def base_cost(binary, rate):
         rows = {"no archive": [run_load(cluster, rate) for _ in range(3)], "during a base": []}
         server.freeze()
         cluster.restart_with(backup_flags(f"{server.url}/base"))
+        # The restart has emptied the caches.
+        run_load(cluster, rate, seconds=3)
         server.resume()
         started = time.monotonic()
         while not rows["during a base"] or cluster.metric("quorate_backup_lag_seconds") > SECONDS / 2:

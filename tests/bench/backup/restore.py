@@ -48,7 +48,7 @@ def restore(binary):
         restore_s, peak_mib = timed([binary, "restore", url, f"--identity={IDENTITY}", *node.quorate_flags()])
         assert peak_mib < MEMORY_MIB_MAX, f"the restore has used {peak_mib} MiB"
         node.spawn([binary, *node.quorate_flags()]).wait_ready()
-        assert node.request("GET", f"/kv/bench-{keys - 1:026}?raw=true")[0] == 200
+        assert node.request("GET", f"/kv/bench-{keys - 1:026}")[0] == 200
     shutil.rmtree("restored")
     shutil.rmtree("archive")
     what = f"{keys} keys and {written} writes, {timeline['bytes'] / 1e9:.1f} GB"

@@ -28,7 +28,7 @@ def write_until(cluster, url, log_objects, written):
         for _ in range(100):
             key = f"key-{time.monotonic_ns()}"
             try:
-                if node.request("PUT", f"/kv/{key}", b"1")[0] == 201:
+                if node.request("PUT", f"/kv/{key}", b"1")[0] in (200, 201):
                     written.append(key)
             except (OSError, HTTPException):
                 break
@@ -36,7 +36,7 @@ def write_until(cluster, url, log_objects, written):
 
 
 def check_base(server):
-    listing = server.request("GET", "?list-type=2&prefix=prod/&max-keys=1")[1].decode()
+    listing = server.request("GET", "?list-type=2&max-keys=1&prefix=prod%2F")[1].decode()
     key = re.search("<Key>(.*?)</Key>", listing)[1]
     assert "/base/" in key and re.search(r"<ETag>[^<]*-[5-9](&#34;|&quot;|\")", listing), f"no multipart base: {listing}"
     opened = subprocess.run(["age", "-d", "-i", IDENTITY], input=server.request("GET", f"/{key}")[1], capture_output=True)
@@ -81,5 +81,5 @@ def round_trip(binary, server):
             node.spawn([binary, *node.quorate_flags()]).wait_ready()
             listed = json.loads(node.request("GET", "/kv?prefix=key-&limit=all&keys_only=true")[1])
             missing = set(written) - {item["key"] for item in listed["items"]}
-            assert not missing, f"{len(missing)} keys are missing"
+            assert len(written) > LOG_OBJECTS and not missing, f"{len(missing)} of {len(written)} keys are missing"
         return f"{timeline['logs']} log objects restored with all {len(written)} acknowledged writes"
