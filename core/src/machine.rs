@@ -256,8 +256,9 @@ pub trait Revisions: Sync {
     /// The revision of a state.
     fn current(&self, state: &dyn StateRef) -> u64;
 
-    /// Prepares a state for a new cluster, whose revisions must be far above `used`.
-    fn skip_past(&self, state: &dyn StateRef, used: u64) -> RevisionSkip;
+    /// Prepares a state for a new cluster with this count of [`restores`](Context::restores), whose revisions must be
+    /// far above `used`.
+    fn skip_past(&self, state: &dyn StateRef, used: u64, restores: u64) -> RevisionSkip;
 }
 
 /// The result of [`Revisions::skip_past`].

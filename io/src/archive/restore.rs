@@ -98,8 +98,9 @@ impl Replayed {
         let Self { archive, located, state: PinnedState { mut manifest, mut chunks, view }, scratch, .. } = self;
         // Another restore may have finished during the replay.
         let records = archive.catalog_of(RestoreName::PREFIX).await?;
-        let skip = scratch.store.skip_revisions(&view, located.revision_max.max(records.revision_max()))?;
+        let used = located.revision_max.max(records.revision_max());
         let restores = view.restores().max(located.restores_max.max(records.restores_max()).into());
+        let skip = scratch.store.skip_revisions(&view, used, restores + 1)?;
         let mut rows: BTreeMap<_, _> =
             skip.rows.into_iter().map(|(key, row)| (Bytes::copy_from_slice(&stored(&key)), row)).collect();
         // The new cluster counts its own restore.

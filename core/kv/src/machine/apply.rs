@@ -70,10 +70,7 @@ pub(super) fn apply(
             quota.check_write(current, false)?;
             expiry::revoke(state, id, sweep::step_size(version, quota))?;
         }
-        KvCommand::Init { cluster } => {
-            let is_restored = version >= V2_QUOTAS && context.restores > 0;
-            history.claim(state, version, cluster, is_restored);
-        }
+        KvCommand::Init { cluster } => history.claim(state, version, cluster, context.restores),
         KvCommand::SetRetention(retention) => {
             retention.write(state);
             HistoryState { due: RetentionDue::NOW, ..history }.write(state);

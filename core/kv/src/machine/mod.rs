@@ -91,8 +91,8 @@ impl Revisions for Kv {
         revision(state)
     }
 
-    fn skip_past(&self, state: &dyn StateRef, used: u64) -> RevisionSkip {
-        state::skip_past(state, used)
+    fn skip_past(&self, state: &dyn StateRef, used: u64, restores: u64) -> RevisionSkip {
+        state::skip_past(state, used, restores)
     }
 }
 

@@ -4,6 +4,7 @@
 //! 'm' "cluster"     the cluster's id, u64; or, from machine version 6 on, 0 u64 | 1 u8: see `bind_to_next_cluster`
 //! 'm' "complete"    a revision that lacks no event although the history starts there, u64; from machine version 7 on
 //! 'm' "early"       the revision of a compaction at 0 or 1, which removes nothing, u8
+//! 'm' "skipped"     the count of restores of a cluster whose revision has jumped before it had a history, u64
 //! 'm' "used"        the highest revision of any earlier cluster, u64; between a restore from an archive and `claim`
 //! 'm' "compacted"   the compacted revision, u64 | the first revision that may still have rows, u64 |
 //!                   RetentionDue, 3 x u64 | the Quota, if there is one
@@ -17,11 +18,12 @@ use quorate_core::{RevisionSkip, StateMut, StateRef, probe};
 use crate::members::MemberRegistry;
 use crate::quota::Quota;
 use crate::rows::{REVISION, RevisionCounter, nanos, revision};
-use crate::{KvError, KvResult, V7_COMPACTION_PACE, V8_ARCHIVE_RESTORE};
+use crate::{KvError, KvResult, V2_QUOTAS, V7_COMPACTION_PACE, V8_ARCHIVE_RESTORE};
 
 pub(crate) const HISTORY_STATE: &[u8] = b"mcompacted";
 const COMPLETE: &[u8] = b"mcomplete";
 const EARLY: &[u8] = b"mearly";
+const SKIPPED: &[u8] = b"mskipped";
 const USED: &[u8] = b"mused";
 const CLUSTER: &[u8] = b"mcluster";
 const NEXT_CLUSTER: &[u8] = &[0, 0, 0, 0, 0, 0, 0, 0, 1];
@@ -74,12 +76,15 @@ impl HistoryState {
     /// Binds the store to this cluster. If it belonged to another one, the revision is bumped, so that no client can
     /// resume from a revision of that cluster.
     ///
-    /// Without a cluster id, a store that `is_restored` is foreign: its history may have started after the backup.
-    pub(crate) fn claim(mut self, state: &mut dyn StateMut, version: u32, id: u64, is_restored: bool) {
+    /// Without a cluster id, a store with `restores` is foreign: its history may have started after the backup.
+    pub(crate) fn claim(mut self, state: &mut dyn StateMut, version: u32, id: u64, restores: u64) {
+        // A second jump would reach the revisions that the archive has reserved for the next restore.
+        let has_jumped = version >= V8_ARCHIVE_RESTORE && take_number(state, SKIPPED) == Some(restores);
+        let is_restored = version >= V2_QUOTAS && restores > 0 && !has_jumped;
         let stored = state.get(CLUSTER);
         let before = stored.clone().and_then(|mut stored| stored.try_get_u64_le().ok());
         let is_foreign = before.map_or(is_restored, |before| before != id) && stored.as_deref() != Some(NEXT_CLUSTER);
-        let used = if version >= V8_ARCHIVE_RESTORE && before != Some(id) { take_used(state) } else { None };
+        let used = if version >= V8_ARCHIVE_RESTORE && before != Some(id) { take_number(state, USED) } else { None };
         if is_foreign || used.is_some() {
             probe!("history: another cluster claims the store");
             let current = RevisionCounter::read(state).unwrap_or_default();
@@ -113,24 +118,27 @@ impl HistoryState {
     }
 }
 
-/// Makes the revisions of the next cluster start far above `used`. A history stays readable until that cluster
-/// [claims](HistoryState::claim) it; a store without one jumps at once.
-pub(crate) fn skip_past(state: &dyn StateRef, used: u64) -> RevisionSkip {
+/// Makes the revisions of the cluster with this count of `restores` start far above `used`. A history stays readable
+/// until that cluster [claims](HistoryState::claim) it; a store without one jumps at once.
+pub(crate) fn skip_past(state: &dyn StateRef, used: u64, restores: u64) -> RevisionSkip {
     let current = RevisionCounter::read(state).unwrap_or_default();
     let used = used.max(current.revision);
     let first_revision = used + SKIPPED_BY_NEW_CLUSTER;
-    let row = if keeps_history(state) {
-        (Bytes::from_static(USED), Bytes::copy_from_slice(&used.to_le_bytes()))
+    let rows = if keeps_history(state) {
+        vec![(Bytes::from_static(USED), Bytes::copy_from_slice(&used.to_le_bytes()))]
     } else {
-        (Bytes::from_static(REVISION), RevisionCounter { revision: first_revision, ..current }.encode())
+        vec![
+            (Bytes::from_static(REVISION), RevisionCounter { revision: first_revision, ..current }.encode()),
+            (Bytes::from_static(SKIPPED), Bytes::copy_from_slice(&restores.to_le_bytes())),
+        ]
     };
-    RevisionSkip { first_revision, rows: vec![row] }
+    RevisionSkip { first_revision, rows }
 }
 
 /// Removes and returns what [`skip_past`] has recorded.
-fn take_used(state: &mut dyn StateMut) -> Option<u64> {
-    let mut row = state.get(USED)?;
-    state.delete(USED);
+fn take_number(state: &mut dyn StateMut, key: &[u8]) -> Option<u64> {
+    let mut row = state.get(key)?;
+    state.delete(key);
     row.try_get_u64_le().ok()
 }
 

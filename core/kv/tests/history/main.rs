@@ -408,13 +408,26 @@ fn a_restore_from_an_archive_jumps_past_the_revisions_of_all_clusters() {
         if has_history {
             claim(&mut state, 7);
         }
-        let skip = Kv.archive_revisions().expect("the store has revisions").skip_past(&state, used);
+        let skip = Kv.archive_revisions().expect("the store has revisions").skip_past(&state, used, 1);
         state.extend(skip.rows);
         if has_history {
             assert_eq!(revision(&state), 1, "the history stays readable until a cluster claims it");
             claim(&mut state, 8);
         }
         assert_eq!([skip.first_revision, revision(&state)], [used + SKIPPED_BY_NEW_CLUSTER; 2]);
+    }
+}
+
+/// The next restore from the archive reserves the revisions that a second jump would reach.
+#[test]
+fn a_store_that_an_archive_has_restored_jumps_again_only_after_another_restore() {
+    for (restores, jumps) in [(1, 1), (2, 2)] {
+        let mut state = State::new();
+        let skip = Kv.archive_revisions().expect("the store has revisions").skip_past(&state, 5, 1);
+        state.extend(skip.rows);
+        let context = Context::new(LogId::new(1, 1)).as_version(Kv.version()).after_restores(restores);
+        Kv.apply(&context, &KvCommand::Init { cluster: 8 }.encode(), &mut state);
+        assert_eq!(revision(&state), 5 + jumps * SKIPPED_BY_NEW_CLUSTER);
     }
 }
 

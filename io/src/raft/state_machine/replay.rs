@@ -21,9 +21,9 @@ impl StateMachineStore {
     }
 
     /// See [`Revisions::skip_past`](quorate_core::Revisions::skip_past).
-    pub(crate) fn skip_revisions(&self, view: &StoreView, used: u64) -> Result<RevisionSkip> {
+    pub(crate) fn skip_revisions(&self, view: &StoreView, used: u64, restores: u64) -> Result<RevisionSkip> {
         let revisions = self.inner.machine.archive_revisions();
-        view.query(|state| revisions.map(|revisions| revisions.skip_past(state, used)).unwrap_or_default())
+        view.query(|state| revisions.map(|revisions| revisions.skip_past(state, used, restores)).unwrap_or_default())
     }
 
     /// A view of a [durable state](Self::durable_state). It reads the disk.

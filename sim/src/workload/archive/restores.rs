@@ -15,6 +15,7 @@ use quorate::inside::runtime::SIMULATED_EPOCH_MS;
 use quorate::inside::{DynDisk, Platform};
 use quorate_check::history::Violation;
 use quorate_core::{Context, LogId, StateMachine, StateRef};
+use quorate_kv::auth::Caller;
 use quorate_kv::{Kv, KvCommand};
 use quorate_sim::SplitMix;
 use quorate_sim::platform::{Machine, SimRuntime, World, global_now};
@@ -156,12 +157,10 @@ impl ArchivedRun<'_> {
             let node = boot(machine, NAME, any_version()).await.map_err(|why| Violation::new(RESTORES, why, []))?;
             let view = node.store().view();
             let mut rows = view.query(|state| rows_of(state)).expect("this disk has no faults");
-            if quorate_kv::keeps_history(&rows) {
-                // The server does this before its first write.
-                let context = Context::new(LogId::default()).as_version(node.machine_version());
-                let claim = KvCommand::Init { cluster: node.cluster_id().0 }.encode();
-                Kv.apply(&context.after_restores(view.restores()), &claim, &mut rows);
-            }
+            // The server does this before its first write to a history.
+            let context = Context::new(LogId::default()).as_version(node.machine_version());
+            let claim = Caller::Node.sign(KvCommand::Init { cluster: node.cluster_id().0 }.encode());
+            Kv.apply(&context.after_restores(view.restores()), &claim, &mut rows);
             let first = (quorate_kv::revision(&rows), view.restores());
             if first.0 < used.0 + quorate_kv::SKIPPED_BY_NEW_CLUSTER || first.1 <= used.1 {
                 let what = format!("{target} starts at (revision, restores) {first:?}, after {used:?}");
