@@ -42,7 +42,7 @@ pub struct Plan {
 #[non_exhaustive]
 pub enum PlanError {
     /// There is no timeline at all.
-    #[error("there is no archive here; check the URL")]
+    #[error("there is no archive here; give the URL that the nodes archive to, and check that they have uploaded")]
     Empty,
     /// The requested timeline does not exist.
     #[error("there is no timeline {0}")]
@@ -51,7 +51,10 @@ pub enum PlanError {
     #[error("several timelines could be meant, so choose one: {}", list(.0))]
     Ambiguous(Vec<TimelineId>),
     /// The timeline has only log.
-    #[error("{} has no object: the base was deleted, or its upload has not completed", .0.base_prefix())]
+    #[error(
+        "{} has no object, and the log alone cannot be restored: put the base back, or wait for its upload",
+        .0.base_prefix()
+    )]
     NoBase(TimelineId),
     /// The target is behind or within a gap.
     #[error("{0}")]

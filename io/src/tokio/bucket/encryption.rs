@@ -126,7 +126,8 @@ fn header_error(error: DecryptError) -> io::Error {
     match error {
         DecryptError::NoMatchingKeys => io::Error::new(
             ErrorKind::PermissionDenied,
-            "none of the identities opens it; give the identity file of a recipient that it was encrypted to",
+            "none of the identities opens it, or its header is altered; give the identity file of a recipient that it \
+             was encrypted to",
         ),
         DecryptError::Io(error) => payload_error(error),
         _ => corrupt(),

@@ -78,7 +78,7 @@ impl From<ArchiveError> for AdminError {
                 "; later writes may not have been uploaded yet"
             }
             ArchiveError::Object { object, .. } if object.contains("/base/") => {
-                "; if you move this base away, a restore uses the one before it"
+                "; if you move this base away, a restore uses an earlier one, if there is any"
             }
             ArchiveError::Object { .. } => "; a restore to an earlier revision, or from a later base, does not need it",
             ArchiveError::Diverged { .. } => "; use the version of quorate that the cluster ran, or --ignore-digests",

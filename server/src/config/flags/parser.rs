@@ -105,6 +105,10 @@ fn to_config_error(error: &clap::Error, program: &str, tip: Option<String>) -> C
     if !error.use_stderr() {
         return ConfigError::Information(text);
     }
+    if text.to_ascii_uppercase().contains("AGE-SECRET-KEY-") {
+        // The error would copy the key into a log.
+        return ConfigError::Usage("an argument is a secret key; give the name of its file with --identity".to_owned());
+    }
     let lines = text.lines().map(str::trim).take_while(|line| !line.starts_with("Usage:"));
     let lines = lines.filter(|line| !line.is_empty() && !line.starts_with("For more information"));
     let tip = tip.map(|tip| format!("tip: {tip}"));

@@ -156,6 +156,7 @@ fn each_damaged_object_and_a_wrong_key_are_named() {
     }
 
     sh.fails("quorate verify $URL --identity other.txt", 1, "none of the identities opens it");
+    sh.fails("quorate verify $URL $(grep SECRET other.txt)", 2, "an argument is a secret key");
     sh.fails("quorate restore $URL --data-dir restored", 1, "no identity was given");
     sh.fails("quorate restore $URL --identity key.txt --to-revision 999", 1, "newer than the archive");
     sh.fails("quorate restore $URL --identity key.txt --to-time '2020-01-01 00:00:00Z'", 1, "older than the archive");
