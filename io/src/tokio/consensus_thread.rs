@@ -13,8 +13,8 @@ use ::tokio::task::JoinSet;
 use futures_channel::oneshot;
 use futures_util::future::{BoxFuture, FutureExt, Shared};
 use tracing::dispatcher;
-use tracing::subscriber::NoSubscriber;
 
+use super::quiet_openraft;
 use crate::platform::Spawner;
 use crate::runtime::TaskOutput;
 
@@ -34,8 +34,7 @@ impl ConsensusThread {
     pub(super) fn start(host: Handle) -> io::Result<Self> {
         let (stop, stopped) = oneshot::channel::<()>();
         let (built, runtime) = std::sync::mpsc::sync_channel(1);
-        // The application's thread-local subscriber also receives the node's log.
-        let log = dispatcher::get_default(|log| (!log.is::<NoSubscriber>()).then(|| log.clone()));
+        let log = quiet_openraft::subscriber();
         let thread = thread::Builder::new().name("consensus".to_owned()).spawn(move || {
             let _log = log.as_ref().map(dispatcher::set_default);
             match Builder::new_current_thread().enable_all().build() {

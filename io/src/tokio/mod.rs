@@ -10,6 +10,7 @@ mod consensus_thread;
 mod disk;
 mod net;
 mod protect;
+mod quiet_openraft;
 mod secret_file;
 #[cfg(test)]
 pub(crate) mod small_disk;
