@@ -198,12 +198,20 @@ step_embedding() {
     tests/docs/embedding/run "$CARGO_TARGET_DIR/embedding"
 }
 
+# The handle against real etcd, and a project that is only a client.
+step_handle() {
+    with_tools tests/compat/handle/run
+    with_tools tests/docs/client/run
+}
+
 # The default steps compile the libraries only with all their features.
 step_features() {
-    local minimal=(--locked --no-default-features --package quorate --package quorate-store)
+    local minimal=(--locked --no-default-features --package quorate --package quorate-store --features embedded)
     local tests=(--test nodes --test without_features)
     cargo clippy "${minimal[@]}" --lib "${tests[@]}" -- -D warnings
     cargo clippy "${minimal[@]}" --lib "${tests[@]}" --features tls -- -D warnings
+    cargo clippy --locked --no-default-features --package quorate-store --features client -- -D warnings
+    cargo clippy --locked --no-default-features --package quorate-store --features client,tls -- -D warnings
     # Without its tests, which enable the API.
     cargo clippy --locked --package quorate-store-sim -- -D warnings
     timeout 2700 cargo test "${minimal[@]}" "${tests[@]}"

@@ -243,6 +243,9 @@ pub enum StopError {
     /// and its other nodes continue.
     #[error("{}", StoreError::Internal(.0.clone()))]
     Internal(String),
+    /// The store's handle is a connection to a cluster, and cannot do what was asked. No node has stopped.
+    #[error("{0}")]
+    Remote(String),
 }
 
 impl StopError {
@@ -262,7 +265,8 @@ impl StopError {
             | Self::OldProgram { .. }
             | Self::Raft(_)
             | Self::Stopped
-            | Self::Internal(_) => exit_code::FAILED,
+            | Self::Internal(_)
+            | Self::Remote(_) => exit_code::FAILED,
         }
     }
 }
@@ -285,7 +289,8 @@ impl From<StopError> for Reason {
             | StopError::OldProgram { .. }
             | StopError::Raft(_)
             | StopError::Stopped
-            | StopError::Internal(_) => Self::Failed(error.to_string()),
+            | StopError::Internal(_)
+            | StopError::Remote(_) => Self::Failed(error.to_string()),
         }
     }
 }

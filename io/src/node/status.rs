@@ -45,6 +45,26 @@ pub struct ClusterStatus {
     pub missing: Vec<MissingPeer>,
 }
 
+impl ClusterStatus {
+    /// What a process knows that is not a member.
+    #[doc(hidden)]
+    pub fn unknown() -> Self {
+        Self {
+            cluster_id: ClusterId::NONE,
+            node_id: NodeId::default(),
+            term: 0,
+            leader: None,
+            nodes: Vec::new(),
+            disk_full: BTreeSet::new(),
+            disk_stalled: BTreeSet::new(),
+            too_slow: BTreeSet::new(),
+            differ: BTreeSet::new(),
+            unreachable: BTreeMap::new(),
+            missing: Vec::new(),
+        }
+    }
+}
+
 /// Liveness and readiness: whether a process should be restarted, and whether it should receive requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -1,7 +1,8 @@
 //! A replicated key-value store that runs inside your program: etcd's data model, with watches, leases, locks and
 //! elections, and no second program to operate.
 //!
-//! Each process of your service starts a node and gets a [`Store`]. Every node accepts every request.
+//! Each process of your service starts a node and gets a [`Store`]. Every node accepts every request. Other programs
+//! get the same handle from [`Store::connect`], which also works with etcd.
 //!
 //! ```
 //! use quorate_store::{NodeConfig, Store};
@@ -29,9 +30,11 @@
 //! | to | use |
 //! |---|---|
 //! | start and stop a node | [`Builder`], [`Store::stop`] |
-//! | read and write | [`Store::get`], [`Store::put`], [`Store::delete`], [`Store::list`], [`Store::txn`] |
-//! | follow changes | [`Store::watch_prefix_after`] |
-//! | tie keys to the life of a process | [`Store::lease`] |
+//! | connect to a cluster | [`Store::connect`] |
+//! | read and write | [`Store::get`], [`Store::put`], [`Store::update`], [`Store::range`], [`Store::txn`] |
+//! | follow changes | [`Store::mirror`], [`Store::get_and_watch`], [`Store::watch_revisions`] |
+//! | let keys expire, or tie them to the life of a process | [`Store::put_with_ttl`], [`Store::lease`] |
+//! | spawn, wait and tell the time | [`Store::spawn_task`], [`Store::sleep`], [`Store::cluster_time`] |
 //! | run work on one node at a time | [`Store::lock`], [`Store::campaign`], [`Store::while_leader`] |
 //! | operate the cluster | [`Store::status`], [`Store::add_member`], [`Store::backup`], [`Store::metrics`] |
 //!
@@ -43,55 +46,93 @@
 //!
 //! # Cargo features
 //!
-//! Both are enabled by default. A node whose settings need a missing feature does not start.
+//! All but `backup` are enabled by default. A node whose settings need a missing feature does not start.
 //!
 //! | feature | enables |
 //! |---|---|
-//! | `api` | the HTTP server with the REST API, etcd's API and the web UI: [`Builder::serve`]. It includes `tls` |
-//! | `tls` | [`NodeConfig::peer_tls`] |
+//! | `embedded` | a node in this process: [`Store::builder`] |
+//! | `client` | [`Store::connect`]. Alone, it compiles neither Raft nor the storage engine |
+//! | `api` | the REST API, etcd's API and the web UI: [`Builder::serve`]. It includes `embedded` and `tls` |
+//! | `tls` | [`NodeConfig::peer_tls`], and `https://` endpoints |
+//! | `backup` | [`NodeConfig::backup_to`] |
+
+#[cfg(not(any(feature = "embedded", feature = "client")))]
+compile_error!("enable the feature `embedded` of quorate-store to run a node, or `client` to connect to a cluster");
 
 #[cfg(feature = "api")]
 pub mod api;
+#[cfg(feature = "embedded")]
 mod builder;
+#[cfg(feature = "client")]
+mod client;
 #[cfg(feature = "api")]
 mod compat;
 mod handle;
 #[cfg(feature = "api")]
 mod http;
+#[cfg(feature = "embedded")]
 mod lifecycle;
+#[cfg(any(feature = "api", feature = "client"))]
+#[doc(hidden)]
+#[allow(missing_docs, reason = "they are etcd's, and only for Quorate's other crates")]
+pub mod messages;
+#[cfg(feature = "embedded")]
 mod migration;
+#[cfg(feature = "embedded")]
 #[cfg_attr(not(feature = "api"), allow(dead_code, reason = "the APIs feed and read most of it"))]
 mod observability;
+#[cfg_attr(not(feature = "embedded"), path = "runtime/without_embedded.rs")]
+mod runtime;
+#[cfg(feature = "embedded")]
 #[allow(missing_docs, reason = "its only public items are for Quorate's other crates")]
 #[cfg_attr(not(feature = "api"), allow(dead_code, unused_imports, reason = "only the APIs use all operations"))]
 mod service;
+#[cfg(feature = "embedded")]
 mod sync;
+#[cfg_attr(not(feature = "embedded"), allow(dead_code, reason = "a client uses only those of the handle"))]
 mod tuning;
+#[cfg_attr(not(feature = "embedded"), allow(dead_code, reason = "a client uses only a few"))]
 mod util;
 
+#[cfg(not(feature = "embedded"))]
+pub use bytes::Bytes;
+#[cfg(feature = "embedded")]
 pub use quorate::{
     BackupConfig, Bytes, ClusterStatus, Fence, Health, InitialState, MemberError, NewMember, NodeConfig, NodeId,
     PeerMode, PeerToken, Reason, RestoreError, Restored, StartError, StopError, Storage, Timing, TlsFiles,
 };
+#[cfg(not(feature = "embedded"))]
+pub use quorate_core::wire::Reason;
 pub use quorate_kv::Retention;
 
+#[cfg(feature = "embedded")]
 pub use self::builder::Builder;
+#[cfg(feature = "client")]
+pub use self::client::Connect;
+#[cfg(feature = "embedded")]
+pub use self::handle::restore;
 pub use self::handle::{
-    Compare, Entry, Error, Event, IntoValue, Json, Lease, LeaseId, Listing, Lock, Op, Scan, Store, Txn, TxnResult,
-    Watch, restore,
+    Change, Changes, Compare, Entry, Error, Event, IntoValue, Json, Lease, LeaseId, LeaseInfo, Listing, Lock, Mirror,
+    MirrorState, Op, Range, RangeResult, RevisionWatch, Scan, Store, Task, TaskError, Txn, TxnResult, Update, Updated,
+    Watch,
 };
+#[cfg(not(feature = "embedded"))]
+pub use self::runtime::StopError;
 
 /// For Quorate's other crates. It may change in any release.
+#[cfg(feature = "embedded")]
 #[doc(hidden)]
 pub mod inside {
-    #[cfg(feature = "api")]
-    pub use crate::api::etcd::messages as etcd_messages;
-    pub use crate::handle::{Instance, attach};
+    #[cfg(feature = "client")]
+    pub use crate::client::{ClientStream, Dialer};
+    pub use crate::handle::{Instance, Observation, attach};
     #[cfg(feature = "api")]
     pub use crate::http::{ByteStream, StreamServer};
     #[cfg(feature = "api")]
     pub use crate::lifecycle::listeners::{Endpoint, ListenerConfig, ListenerKind, ListenerTls};
     pub use crate::lifecycle::{BindError, Bound, DirectoryReport, LocalChecks, Settings};
+    #[cfg(feature = "api")]
+    pub use crate::messages as etcd_messages;
     pub use crate::migration::Migration;
     pub use crate::observability::log_level::{LogLevelControl, register_log_level};
     pub use crate::service::memory::{LIMIT_MIB_MIN, default_limit as default_memory_limit, scale_to_memory};

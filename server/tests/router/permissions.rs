@@ -45,7 +45,8 @@ fn sample(path: &str) -> (&'static str, &'static [u8]) {
         "/election/proclaim" | "/election/resign" => ("", br#"{"leader": {"key": "aw=="}}"#),
         _ if gateway.is_some() => ("", br#"{"key": "aw==", "name": "aw=="}"#),
         "/etcdserverpb.Watch/Watch" => ("", b"\x0a\x03\x0a\x01k"),
-        "/etcdserverpb.KV/Txn" => ("", b"\x0a\x03\x1a\x01k"),
+        "/etcdserverpb.KV/Txn" | "/quoratepb.Client/Txn" => ("", b"\x0a\x03\x1a\x01k"),
+        "/quoratepb.Client/Put" => ("", b"\x0a\x01k"),
         "/v3electionpb.Election/Proclaim" | "/v3electionpb.Election/Resign" => ("", b"\x0a\x03\x12\x01k"),
         _ if ["/etcdserverpb.KV/", "/v3lockpb", "/v3electionpb"].iter().any(|of| path.starts_with(of))
             && !path.ends_with("Compact") =>

@@ -9,6 +9,7 @@ SOURCE = Path(__file__).resolve().parents[3] / "server/store/src"
 EXEMPT = {
     r"/etcdserverpb.Maintenance/MoveLeader|POST /cluster/leader": "its purpose is an election",
     r"/etcdserverpb.Cluster/Member(Add|Update|Promote|Remove)|(POST|DELETE) /cluster/nodes.*": "it changes the cluster that is measured",
+    r"/quoratepb.Client/.*": "they run the handlers of KV/Put and KV/Txn, or read no key",
     r"\w+ /(kv|locks|history)/": "it only refuses an empty name",
 }
 

@@ -33,6 +33,15 @@ pub struct Builder {
 
 impl Store {
     /// A builder for a node with this configuration.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use quorate_store::{NodeConfig, Store};
+    ///
+    /// let store = Store::builder(NodeConfig::in_memory("n1")).start().await?;
+    /// # Ok(()) }
+    /// ```
     pub fn builder(node: NodeConfig) -> Builder {
         let mut options = StoreOptions::default();
         options.budgets.memory_bytes = default_limit();

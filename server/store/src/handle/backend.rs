@@ -1,234 +1,129 @@
-//! The requests of the handle as boxed futures, which are compiled in this crate and not in the application.
+//! The requests that differ between an embedded and a remote handle. Their futures are boxed, so they are compiled in
+//! this crate and not in the application.
 
-use std::io;
+use std::any::Any;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use futures_util::stream::{self, BoxStream};
-use futures_util::{FutureExt, StreamExt, TryStreamExt};
-use quorate::{Bytes, ClusterStatus, Consistency, Fence, Health, MemberError, NewMember, NodeId, Reason, StopError};
-use quorate_kv::api::{Event, KeyValue, PutRequest, RangeRequest, TxnRequest, TxnResponse};
-use quorate_kv::{KeyRange, KvError, ListPage, Listing, Retention, Settings};
+use futures_util::stream::BoxStream;
+use futures_util::task::AtomicWaker;
+use quorate_kv::api::{Event, KeyValue, PutRequest, RangeRequest, RangeResponse, TxnRequest, TxnResponse};
 
-use super::error::localize;
-use crate::service::{
-    self, ElectionObserver, Error, EventFilter, Idempotency, LockKey, LockLease, LockOutcome, LockRequest, WatchSpec,
-    WatchStream, WatchUpdate, WatchWakeup,
-};
-use crate::util::prefix::prefix_range;
+use super::error::Error;
+use crate::runtime::{self, StopError};
 
-pub(super) type Pending<'a, T> = BoxFuture<'a, Result<T, Error>>;
-pub(super) type Items<T> = BoxStream<'static, Result<T, Error>>;
-/// Creates the task of one leadership.
-pub(super) type LeaderTask<'a> = Box<dyn FnMut(Fence) -> BoxFuture<'a, ()> + Send + 'a>;
+pub(crate) type Pending<'a, T> = BoxFuture<'a, Result<T, Error>>;
+/// A stream that ends after an error.
+pub(crate) type Items<T> = BoxStream<'static, Result<T, Error>>;
 
-/// A change of the members, or of the leader.
-pub(super) enum ClusterChange<'a> {
-    Add(NewMember),
-    Remove(&'a str),
-    Promote(&'a str),
-    Transfer(Option<&'a str>),
-}
+/// A node, or a connection to a cluster. A write is applied at most once for each call.
+pub(crate) trait Backend: Any + Send + Sync {
+    fn name(&self) -> &str;
+    fn is_remote(&self) -> bool;
 
-/// What the handle needs of the service and of its node.
-pub(super) struct Backend {
-    pub(super) service: service::Service,
-}
+    fn revision(&self, is_stale: bool) -> Pending<'_, u64>;
+    fn cluster_time(&self) -> Pending<'_, Duration>;
+    fn range(&self, request: RangeRequest) -> Pending<'_, RangeResponse>;
+    /// The current revision, and the keys with a prefix at that revision, in pages of a bounded size.
+    fn scan(&self, prefix: Bytes, is_stale: bool) -> Pending<'_, (u64, Items<Vec<KeyValue>>)>;
+    /// No event is missing and none is repeated, also across a failover.
+    fn watch(&self, start: WatchStart) -> Pending<'_, Items<Batch>>;
 
-impl Backend {
-    pub(super) fn get(&self, request: RangeRequest) -> Pending<'_, Option<KeyValue>> {
-        pending(&self.service, async move {
-            let consistency = if request.serializable { Consistency::Stale } else { Consistency::Linearizable };
-            match self.service.range(request).await {
-                Ok(mut found) => Ok(found.value.kvs.pop()),
-                Err(error) => Err(with_oldest_revision(&self.service, error, consistency).await),
-            }
-        })
-    }
-
-    /// Also returns the current revision.
-    pub(super) fn first_page(&self, listing: Listing, consistency: Consistency) -> Pending<'_, (u64, ListPage)> {
-        pending(&self.service, async move {
-            let range = prefix_range(&listing.prefix);
-            let found = self
-                .service
-                .read_history(consistency, &range, move |state, reserve| listing.page_within(state, reserve));
-            Ok(found.await?.value)
-        })
-    }
-
-    pub(super) fn next_page(&self, listing: Listing) -> Pending<'_, ListPage> {
-        pending(&self.service, async move {
-            match self.service.continue_listing(&prefix_range(&listing.prefix), listing).await {
-                Ok(page) => Ok(page.value),
-                Err(error) => Err(with_oldest_revision(&self.service, error, Consistency::Stale).await),
-            }
-        })
-    }
-
-    pub(super) fn revision(&self, consistency: Consistency) -> Pending<'_, u64> {
-        pending(&self.service, async move {
-            Ok(self.service.view(consistency).await?.query(|state| quorate_kv::revision(state))?)
-        })
-    }
-
-    pub(super) fn put(&self, request: PutRequest) -> Pending<'_, u64> {
-        pending(
-            &self.service,
-            async move { Ok(self.service.put(request.into(), Idempotency::NONE).await?.value.revision) },
-        )
-    }
-
-    pub(super) fn txn(&self, request: TxnRequest) -> Pending<'_, TxnResponse> {
-        pending(&self.service, self.service.txn(request))
-    }
-
-    /// The events from revision `next` on, in batches. The stream ends after an error.
-    pub(super) fn watch(&self, range: KeyRange, next: u64) -> Pending<'_, Items<Vec<Event>>> {
-        pending(&self.service, async move {
-            let mut watch = WatchStream::new(self.service.clone());
-            watch.add(None, WatchSpec { range, next, filter: EventFilter::ALL_EVENTS, takes_fragments: true }).await?;
-            // Its errors are this node's own, and may precede the node's record of its failure.
-            Ok(stream::try_unfold(watch, next_events).boxed())
-        })
-    }
+    /// Returns the revision.
+    fn put(&self, request: PutRequest) -> Pending<'_, u64>;
+    /// With a `key`, the caller can repeat the call after an unknown outcome, if the key then
+    /// [protects](WriteKey::protects) it.
+    fn txn<'a>(&'a self, request: TxnRequest, key: Option<&'a WriteKey>) -> Pending<'a, TxnResponse>;
+    /// Succeeds if the revision is compacted already.
+    fn compact(&self, revision: i64) -> Pending<'_, ()>;
 
     /// Returns the id and the TTL.
-    pub(super) fn grant(&self, ttl_s: i64) -> Pending<'_, (i64, i64)> {
-        pending(&self.service, async move {
-            self.service.grant(0, ttl_s, Idempotency::NONE).await.map(|(_, id, ttl_s)| (id, ttl_s))
+    fn grant(&self, ttl_s: i64) -> Pending<'_, (i64, i64)>;
+    /// Returns the TTL; `None` if the lease does not exist.
+    fn renew(&self, lease: i64) -> Pending<'_, Option<i64>>;
+    /// Succeeds if the lease does not exist.
+    fn revoke(&self, lease: i64) -> Pending<'_, ()>;
+    /// Returns the TTL and the remaining seconds; `None` if the lease does not exist.
+    fn time_to_live(&self, lease: i64) -> Pending<'_, Option<(i64, u64)>>;
+
+    fn ready(&self) -> BoxFuture<'_, Result<(), StopError>>;
+    fn stop(&self) -> BoxFuture<'_, Result<(), StopError>>;
+    fn stopped(&self) -> BoxFuture<'_, Result<(), StopError>>;
+    /// Completes when all tasks of the handle must end.
+    fn tasks_end(&self) -> BoxFuture<'_, ()>;
+}
+
+/// Which events a watch gets.
+#[derive(Clone)]
+pub(crate) struct WatchStart {
+    pub(crate) key: Bytes,
+    pub(crate) range_end: Bytes,
+    /// The watch reports later revisions.
+    pub(crate) after: u64,
+    pub(crate) with_previous: bool,
+    pub(crate) progress: Arc<ProgressRequest>,
+}
+
+/// The next events of a watch. A response to a progress request has none.
+pub(crate) struct Batch {
+    pub(crate) events: Vec<Event>,
+    /// No event up to this revision follows. The batch may have some events of the next revision.
+    pub(crate) complete: u64,
+}
+
+/// Asks a watch to report how far it is, even without events. The request may be lost, so it has to be repeated.
+#[derive(Default)]
+pub(crate) struct ProgressRequest {
+    is_requested: AtomicBool,
+    watch: AtomicWaker,
+}
+
+impl ProgressRequest {
+    pub(crate) fn request(&self) {
+        self.is_requested.store(true, Ordering::Release);
+        self.watch.wake();
+    }
+
+    /// Waits for a request, and takes it.
+    pub(crate) async fn take(&self) {
+        poll_fn(|cx| {
+            self.watch.register(cx.waker());
+            if self.is_requested.swap(false, Ordering::AcqRel) { Poll::Ready(()) } else { Poll::Pending }
         })
-    }
-
-    /// Returns whether the lease exists.
-    pub(super) fn renew(&self, lease: i64) -> Pending<'_, bool> {
-        pending(&self.service, async move { Ok(self.service.renew_batched(vec![lease]).await?.1 != [0]) })
-    }
-
-    pub(super) fn revoke(&self, lease: i64) -> Pending<'_, u64> {
-        pending(&self.service, self.service.revoke(lease, Idempotency::NONE))
-    }
-
-    pub(super) fn lock(&self, name: Bytes, lease: i64, wait: Option<Duration>) -> Pending<'_, LockOutcome> {
-        let holder = Bytes::copy_from_slice(self.service.node().name().as_bytes());
-        let request = LockRequest { name, lease: LockLease::Existing(lease), wait, holder };
-        pending(&self.service, self.service.lock(request, Idempotency::NONE))
-    }
-
-    /// `None` if the entry was deleted while it waited.
-    pub(super) fn campaign(&self, name: Bytes, lease: i64, value: Bytes) -> Pending<'_, Option<LockKey>> {
-        pending(&self.service, async move { Ok(self.service.campaign(name, lease, value).await?.map(|(_, key)| key)) })
-    }
-
-    pub(super) fn elected(&self, name: Bytes) -> Pending<'_, Option<KeyValue>> {
-        pending(&self.service, async move { Ok(self.service.holder(&name).await?.1) })
-    }
-
-    /// The stream ends after an error.
-    pub(super) fn observe(&self, name: Bytes) -> Items<KeyValue> {
-        let next = |mut observer: ElectionObserver| async { Ok(Some((observer.next().await?.1, observer))) };
-        let winners = stream::try_unfold(ElectionObserver::new(self.service.clone(), name), next);
-        let node = self.service.node().clone();
-        winners.map_err(move |error| localize(error, node.is_ending())).boxed()
-    }
-
-    pub(super) fn compact(&self, revision: i64) -> Pending<'_, ()> {
-        pending(&self.service, async move {
-            match self.service.compact(revision).await {
-                Ok(_) | Err(Error::Kv(KvError::Compacted)) => Ok(()),
-                Err(error) => Err(error),
-            }
-        })
-    }
-
-    pub(super) fn set_retention(&self, retention: Retention) -> Pending<'_, ()> {
-        pending(&self.service, self.service.set_retention(retention))
-    }
-
-    pub(super) fn set_quota(&self, quota_bytes: u64) -> Pending<'_, ()> {
-        pending(&self.service, async move {
-            let mut settings: Settings = self.service.usage().await?.settings.unwrap_or_default();
-            settings.quota_bytes = quota_bytes;
-            self.service.configure(settings).await
-        })
-    }
-
-    pub(super) fn backup(&self, consistency: Consistency) -> Pending<'_, BoxStream<'static, io::Result<Bytes>>> {
-        pending(&self.service, async move {
-            let (mut parts, recorder) = self.service.backup(consistency).await?;
-            Ok(recorder.record_after(std::iter::from_fn(move || parts.next_bytes().transpose())).boxed())
-        })
-    }
-
-    pub(super) fn name(&self) -> &str {
-        self.service.node().name()
-    }
-
-    pub(super) fn status(&self) -> ClusterStatus {
-        self.service.node().cluster()
-    }
-
-    pub(super) fn health(&self) -> Health {
-        self.service.node().health()
-    }
-
-    pub(super) fn change<'a>(&'a self, change: ClusterChange<'a>) -> BoxFuture<'a, Result<NodeId, MemberError>> {
-        match change {
-            ClusterChange::Add(member) => self.service.node().add_member(member).boxed(),
-            ClusterChange::Remove(member) => Box::pin(async move {
-                let not_applied = |error: Error| MemberError::NotApplied(Reason::NotReady(error.to_string()));
-                self.service.boxed_cutover().await.map_err(not_applied)?;
-                self.service.node().remove_member(member, false).await
-            }),
-            ClusterChange::Promote(member) => self.service.node().promote_member(member).boxed(),
-            ClusterChange::Transfer(to) => self.service.node().transfer_leadership(to).boxed(),
-        }
-    }
-
-    pub(super) fn while_leader<'a>(&'a self, task: LeaderTask<'a>) -> BoxFuture<'a, Result<(), StopError>> {
-        self.service.node().while_leader(task).boxed()
-    }
-
-    pub(super) fn ready(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            self.service.wait_until_ready().await;
-            // A limit that a flag has changed holds when the node is ready. After a failure, a background task retries.
-            drop(self.service.report_flags().await);
-        })
-    }
-
-    pub(super) fn stopped(&self) -> BoxFuture<'_, Result<(), StopError>> {
-        self.service.node().stopped().boxed()
+        .await;
     }
 }
 
-fn pending<'a, T>(
-    store: &'a service::Service,
-    request: impl Future<Output = Result<T, Error>> + Send + 'a,
-) -> Pending<'a, T> {
-    Box::pin(request.map(|result| result.map_err(|error| localize(error, store.node().is_ending()))))
+/// The idempotency key of one write.
+pub(crate) struct WriteKey {
+    id: Bytes,
+    protects: AtomicBool,
 }
 
-/// Unlike a remote client, the application cannot turn to another node. So its watch outlasts a time without a leader.
-async fn next_events(mut watch: WatchStream) -> Result<Option<(Vec<Event>, WatchStream)>, Error> {
-    loop {
-        if watch.wait(false).await == WatchWakeup::Stopped {
-            return Err(Error::NotApplied(Reason::Stopping));
-        }
-        match watch.next().await? {
-            Some(WatchUpdate::Events { events, .. }) => return Ok(Some((events.value, watch))),
-            Some(WatchUpdate::Compacted { oldest, .. }) => return Err(Error::Compacted { oldest }),
-            Some(WatchUpdate::Canceled { why, .. }) => return Err(why),
-            None => {}
-        }
-    }
-}
+impl WriteKey {
+    /// How long a write may be repeated with its key. The cluster keeps its record for at least twice as long.
+    pub(crate) const LIFETIME: Duration = Duration::from_secs(30);
 
-/// etcd's error for a compacted revision does not say where the history begins.
-async fn with_oldest_revision(store: &service::Service, error: Error, read: Consistency) -> Error {
-    if error != Error::Kv(KvError::Compacted) {
-        return error;
+    pub(crate) fn new() -> Self {
+        let id = [runtime::random().to_le_bytes(), runtime::random().to_le_bytes()].concat();
+        Self { id: id.into(), protects: AtomicBool::new(false) }
     }
-    let oldest = async { Ok(store.view(read).await?.query(|state| quorate_kv::compacted(state))?) };
-    oldest.await.map_or_else(|error| error, |oldest| Error::Compacted { oldest })
+
+    pub(crate) fn id(&self) -> &Bytes {
+        &self.id
+    }
+
+    /// Whether an attempt with this key may have been applied. Then no attempt without it was, and none may be made.
+    pub(crate) fn protects(&self) -> bool {
+        self.protects.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_protects(&self, protects: bool) {
+        self.protects.store(protects, Ordering::Release);
+    }
 }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use quorate::Bytes;
+use bytes::Bytes;
 use quorate_kv::api::KeyValue;
 use serde::{Deserialize, Serialize};
 
@@ -29,16 +29,37 @@ pub struct Entry {
 
 impl Entry {
     /// The key as text. Invalid UTF-8 is replaced.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// store.put("users/ada", "admin").await?;
+    /// assert_eq!(store.list("users/").await?.entries[0].key_str().strip_prefix("users/"), Some("ada"));
+    /// # Ok(()) }
+    /// ```
     pub fn key_str(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(&self.key)
     }
 
     /// The value as text. Invalid UTF-8 is replaced.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// store.put("color", "amber").await?;
+    /// assert_eq!(store.get("color").await?.ok_or("no color")?.value_str().to_uppercase(), "AMBER");
+    /// # Ok(()) }
+    /// ```
     pub fn value_str(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(&self.value)
     }
 
     /// Decodes a value that was written as [`Json`].
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// store.put("port", Json(443)).await?;
+    /// assert_eq!(store.get("port").await?.ok_or("no port")?.json::<u16>()?, 443);
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::Json`].

@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate::Reason;
-use quorate_kv::KvError;
-
-use crate::service::{self, IdempotencyError, ServiceError};
+use quorate_core::wire::Reason;
 
 /// Why a request failed.
 ///
@@ -47,7 +44,8 @@ pub enum Error {
     /// The lock is no longer held.
     #[error("the lock is no longer held")]
     LockLost,
-    /// The store has reached its quota. Delete keys and compact, or raise the quota.
+    /// The store has reached its quota. Delete keys and compact, or raise the quota. etcd can apply the
+    /// write that crosses its quota, and still report this.
     #[error("the store has reached its quota; delete keys and compact, or raise the quota")]
     QuotaExceeded,
     /// The request is invalid or exceeds a limit. A retry would fail too.
@@ -75,8 +73,15 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the same request may succeed later on this node: for example, when a leader has been elected. This
-    /// includes [`Unknown`](Self::Unknown). It is `false` once the node stops.
+    /// Whether the same request may succeed later on this handle: for example, when a leader has been elected. This
+    /// includes [`Unknown`](Self::Unknown). It is `false` once the handle stops.
+    ///
+    /// ```
+    /// use quorate_store::{Error, Reason};
+    ///
+    /// assert!(Error::NotApplied(Reason::NoLeader).is_transient());
+    /// assert!(!Error::LeaseExpired.is_transient());
+    /// ```
     pub fn is_transient(&self) -> bool {
         matches!(self, Self::NotApplied(reason) | Self::Unknown(reason) if !is_end(reason) && !is_invalid(reason))
     }
@@ -84,38 +89,18 @@ impl Error {
     pub(super) fn json(key: &[u8], error: serde_json::Error) -> Self {
         Self::Json { key: String::from_utf8_lossy(key).into_owned(), error: Arc::new(error) }
     }
-}
 
-#[doc(hidden)]
-impl From<service::Error> for Error {
-    fn from(error: service::Error) -> Self {
-        use service::Error as Cause;
-        match error {
-            Cause::NotApplied(reason) => Self::NotApplied(reason),
-            Cause::NotReady(why) => Self::NotApplied(Reason::NotReady(why)),
-            Cause::Unknown(reason) => Self::Unknown(reason),
-            Cause::Compacted { oldest } => Self::Compacted { oldest },
-            Cause::Kv(KvError::LeaseNotFound) => Self::LeaseExpired,
-            Cause::Kv(KvError::NoSpace) => Self::QuotaExceeded,
-            Cause::Service(ServiceError::ElectionNotLeader) => Self::LockLost,
-            Cause::Idempotency(IdempotencyError::ResponseDropped { revision, succeeded }) => {
-                Self::ResponseTooLarge { revision, succeeded }
-            }
-            Cause::Internal(why) => Self::Internal(why),
-            Cause::Kv(_)
-            | Cause::Idempotency(IdempotencyError::KeyReused)
-            | Cause::Permission(_)
-            | Cause::AuthAdmin(_)
-            | Cause::Service(_)
-            | Cause::ResponseTooLarge { .. }
-            | Cause::WriteResponseTooLarge { .. }
-            | Cause::RequestTooComplex { .. }
-            | Cause::Unsupported(_) => Self::Rejected(error.to_string()),
-        }
+    pub(super) fn watch_ended() -> Self {
+        Self::NotApplied(Reason::Invalid("the watch has ended with an error; create another".to_owned()))
+    }
+
+    /// Converts the error of a read, or of a preparatory write: the request itself was not applied.
+    pub(crate) fn before_write(self) -> Self {
+        if let Self::Unknown(reason) = self { Self::NotApplied(reason) } else { self }
     }
 }
 
-fn is_end(reason: &Reason) -> bool {
+pub(super) fn is_end(reason: &Reason) -> bool {
     use Reason::{Failed, NotAdmitted, Removed, Stopping, Storage};
     matches!(reason, Stopping | Removed(_) | NotAdmitted(_) | Storage(_) | Failed(_))
 }
@@ -124,31 +109,4 @@ fn is_invalid(reason: &Reason) -> bool {
     matches!(reason, Reason::Invalid(_) | Reason::TooLarge { .. })
 }
 
-/// Makes an error say that the node ends exactly if this node does. A forwarded request may report the end of the
-/// leader, after which this node continues.
-pub(super) fn localize(error: service::Error, is_ending: bool) -> service::Error {
-    let localize = |reason: Reason| match (is_ending, is_end(&reason)) {
-        (false, true) => Reason::Unreachable(format!("a node has ended: {reason}")),
-        (true, false) if !is_invalid(&reason) => Reason::Stopping,
-        _ => reason,
-    };
-    match error {
-        service::Error::NotApplied(reason) => service::Error::NotApplied(localize(reason)),
-        service::Error::NotReady(why) => service::Error::NotApplied(localize(Reason::NotReady(why))),
-        service::Error::Unknown(reason) => service::Error::Unknown(localize(reason)),
-        other => other,
-    }
-}
-
-pub(super) type Result<T, E = Error> = std::result::Result<T, E>;
-
-#[test]
-fn an_error_is_transient_exactly_while_this_node_continues() {
-    let text = String::new;
-    for reason in [Reason::Timeout, Reason::Stopping, Reason::Storage(text()), Reason::NotAdmitted(text())] {
-        for is_ending in [false, true] {
-            let error = Error::from(localize(service::Error::Unknown(reason.clone()), is_ending));
-            assert!(matches!(error, Error::Unknown(_)) && error.is_transient() != is_ending, "{reason:?}: {error}");
-        }
-    }
-}
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;

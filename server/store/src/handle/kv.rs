@@ -4,16 +4,15 @@ use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt, TryStreamExt};
-use quorate::{Bytes, Consistency};
-use quorate_kv::api::{PutRequest, RangeRequest};
+use quorate_kv::api::RangeRequest;
 
 use super::Store;
-use super::entry::{Entry, IntoValue, bytes_of, value_of};
+use super::entry::{Entry, IntoValue, LeaseId, bytes_of};
 use super::error::Result;
 use super::txn::{Op, Txn};
-use crate::tuning::HANDLE;
 
 /// The keys with a prefix, at one revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,25 +30,49 @@ pub struct Listing {
 pub struct Scan {
     revision: u64,
     entries: BoxStream<'static, Result<Entry>>,
+    _store: Store,
 }
 
 impl Store {
-    /// A handle whose reads return this node's own state. They need no quorum, and may miss recent writes. This applies
-    /// to gets, listings, backups and the start of a watch, but not to transactions.
+    /// A handle whose reads return the state of this node, or of the connected one. They need no quorum, and may miss
+    /// recent writes. This applies to gets, ranges, listings, backups and the start of a watch, but not to
+    /// transactions.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// store.put("color", "amber").await?;
+    /// // A node sees its own writes.
+    /// assert!(store.stale().get("color").await?.is_some());
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn stale(&self) -> Self {
-        Self { consistency: Consistency::Stale, ..self.clone() }
+        Self { is_stale: true, ..self.clone() }
     }
 
     /// The store's current revision, which every write that changes a key increments.
     ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let before = store.revision().await?;
+    /// assert_eq!(store.put("color", "amber").await?, before + 1);
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn revision(&self) -> Result<u64> {
-        Ok(self.backend.revision(self.consistency).await?)
+        self.backend.revision(self.is_stale).await
     }
 
     /// Reads a key; `None` if it does not exist.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// store.put("color", "amber").await?;
+    /// assert_eq!(store.get("color").await?.ok_or("no color")?.value, "amber");
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// See [`Error`](crate::Error).
@@ -58,6 +81,14 @@ impl Store {
     }
 
     /// Reads a key as it was at a revision.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let revision = store.put("color", "red").await?;
+    /// store.put("color", "amber").await?;
+    /// assert_eq!(store.get_at("color", revision).await?.ok_or("no color")?.value, "red");
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::Compacted`](crate::Error::Compacted) if the history no longer has the revision.
@@ -70,15 +101,31 @@ impl Store {
     }
 
     /// Writes a key, and returns the new revision. A key has at most 4 KiB, and a write at most 1.5 MiB. The key is
-    /// detached from its lease, if it had one: see [`Lease::put`](crate::Lease::put).
+    /// detached from its lease, if it had one: see [`put_with_lease`](Self::put_with_lease).
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// store.put("color", "amber").await?;
+    /// store.put("ports", Json([80, 443])).await?;
+    /// store.put([0xff, 0x01], vec![1, 2, 3]).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl IntoValue) -> Result<u64> {
-        self.put_with_lease(bytes_of(key), value, 0).await
+        self.put_with_lease(key, value, LeaseId(0)).await
     }
 
     /// Deletes a key. Returns whether it existed.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// store.put("color", "amber").await?;
+    /// assert!(store.delete("color").await?);
+    /// assert!(!store.delete("color").await?);
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// See [`Error`](crate::Error).
@@ -87,6 +134,13 @@ impl Store {
     }
 
     /// Deletes all keys with a prefix at one revision. Returns their number.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// store.put("users/ada", "admin").await?;
+    /// assert_eq!(store.delete_prefix("users/").await?, 1);
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// See [`Error`](crate::Error).
@@ -117,56 +171,66 @@ impl Store {
 
     /// Reads the keys with a prefix page by page, all at the current revision.
     ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// store.put("users/ada", "admin").await?;
+    /// let mut users = store.scan("users/").await?;
+    /// while let Some(user) = users.next_entry().await? {
+    ///     println!("{}", user.key_str());
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn scan(&self, prefix: impl AsRef<[u8]>) -> Result<Scan> {
-        let prefix = bytes_of(prefix);
-        let items_max = HANDLE.first_page_items.get();
-        let bytes_max = HANDLE.page_bytes_max.get();
-        let listing = quorate_kv::Listing { prefix, items_max, bytes_max, ..Default::default() };
-        let (revision, first) = self.backend.first_page(listing.clone(), self.consistency).await?;
-        let is_full = HANDLE.first_page_items.is_reached_by(first.kvs.len());
-        HANDLE.page_bytes_max.record(first.next.is_some() && !is_full);
-        let store = self.clone();
-        let listing = quorate_kv::Listing { revision: Some(revision), ..listing };
-        let rest = stream::try_unfold((first.next, first.kvs.len()), move |(after, items)| {
-            let store = store.clone();
-            let listing = quorate_kv::Listing { after, ..listing.clone() };
-            async move {
-                if listing.after.is_none() {
-                    return Ok(None);
-                }
-                // A page prefetches `items_max` items, even those that then exceed its byte limit.
-                let items_max = HANDLE.page_items_max.limit(2 * items).max(1);
-                let page = store.backend.next_page(quorate_kv::Listing { items_max, ..listing }).await?;
-                let next = (page.next, page.kvs.len());
-                Result::<_>::Ok(Some((page.kvs, next)))
-            }
-        });
-        let pages = stream::iter([Ok(first.kvs)]).chain(rest);
+        let (revision, pages) = self.backend.scan(bytes_of(prefix), self.is_stale).await?;
         let entries = pages.map_ok(|page| stream::iter(page).map(|kv| Ok(Entry::new(kv)))).try_flatten();
-        Ok(Scan { revision, entries: entries.fuse().boxed() })
+        Ok(Scan { revision, entries: entries.fuse().boxed(), _store: self.clone() })
+    }
+
+    /// Discards the history before a revision, unless that is done already.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let old = store.put("color", "red").await?;
+    /// store.compact(store.put("color", "amber").await?).await?;
+    /// assert!(matches!(store.get_at("color", old).await, Err(Error::Compacted { .. })));
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn compact(&self, revision: u64) -> Result<()> {
+        self.backend.compact(revision.try_into().unwrap_or(i64::MAX)).await
     }
 
     async fn read(&self, key: Bytes, revision: i64) -> Result<Option<Entry>> {
-        let serializable = self.consistency == Consistency::Stale;
-        let request = RangeRequest { key, revision, serializable, ..RangeRequest::default() };
-        Ok(self.backend.get(request).await?.map(Entry::new))
-    }
-
-    pub(super) async fn put_with_lease(&self, key: Bytes, value: impl IntoValue, lease: i64) -> Result<u64> {
-        let value = value_of(&key, value)?;
-        Ok(self.backend.put(PutRequest { key, value, lease, ..PutRequest::default() }).await?)
+        let request = RangeRequest { key, revision, serializable: self.is_stale, ..RangeRequest::default() };
+        Ok(self.backend.range(request).await?.kvs.pop().map(Entry::new))
     }
 }
 
 impl Scan {
     /// The revision at which the keys are read.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let users = store.scan("users/").await?;
+    /// let _later_changes = store.watch_prefix_after("users/", users.revision());
+    /// # Ok(()) }
+    /// ```
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
     /// The next key; `None` at the end.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// assert_eq!(store.scan("users/").await?.next_entry().await?, None);
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// See [`Scan`].

@@ -2,106 +2,130 @@
 
 use std::convert::Infallible;
 use std::fmt;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_channel::oneshot;
 use futures_util::FutureExt;
 use futures_util::future::Shared;
-use openraft_rt::Instant;
-use quorate::Reason;
-use quorate::inside::Moment;
 use quorate_core::probe;
+use quorate_core::wire::Reason;
 
-use super::Store;
-use super::entry::{IntoValue, LeaseId, bytes_of};
+use super::entry::{IntoValue, LeaseId};
 use super::error::{Error, Result};
-use super::tasks::unless;
-use crate::service::{self, RENEWALS_PER_TTL};
+use super::tasks::Unfinished;
+use super::time::{retry, timeout, unless};
+use super::{Observation, Store, locked};
+use crate::runtime::{self, Moment};
 
+/// How often a lease is renewed per TTL.
+const RENEWALS_PER_TTL: u32 = 3;
 /// The holder gives a lease up this part of its TTL before it can expire, because clocks run at different rates.
 const MARGINS_PER_TTL: u32 = 10;
-/// The interval at which a shutdown checks whether the dropped leases are revoked.
-const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// How long a shutdown waits for the revocation of dropped leases.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A lease that a background task renews. Its keys are deleted when it ends: at once if it is dropped or revoked, and
-/// after its TTL if this process dies or loses contact with the cluster.
+/// after its TTL if this process dies or loses contact with the cluster. So keep it in a variable.
 ///
-/// ```
-/// use std::time::Duration;
-///
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let store = quorate_store::Store::builder(quorate_store::NodeConfig::in_memory("n1")).start().await?;
-/// let lease = store.lease(Duration::from_secs(10)).await?;
-/// lease.put("workers/n1", "10.0.0.1:80").await?;
-/// lease.revoke().await?;
-/// assert_eq!(store.get("workers/n1").await?, None);
-/// # Ok(())
-/// # }
-/// ```
+/// For a key that shall outlive this process by a fixed time, use [`Store::put_with_ttl`].
 #[must_use = "a lease is revoked when it is dropped"]
-pub struct Lease {
-    pub(super) store: Store,
+pub struct Lease(Arc<RenewedLease>);
+
+/// The locks that share a lease keep it alive.
+struct RenewedLease {
+    store: Store,
     id: LeaseId,
     ttl: Duration,
     /// Completes when the renewals end.
     lost: Shared<oneshot::Receiver<Infallible>>,
     /// Asks the task to revoke the lease. Dropping it only ends the task.
-    release: Option<oneshot::Sender<PendingRelease>>,
+    release: Mutex<Option<oneshot::Sender<Unfinished>>>,
 }
 
-/// Counts a dropped lease until it is revoked.
-struct PendingRelease(Arc<AtomicUsize>);
-
 impl Store {
-    /// Grants a lease. The TTL is rounded up to whole seconds. It should be several times the duration of an election.
+    /// Grants a lease, and renews it until it is dropped. The TTL is rounded up to whole seconds. It should be several
+    /// times the duration of an election.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let lease = store.lease(Duration::from_secs(10)).await?;
+    /// store.put_with_lease("workers/n1", "10.0.0.1:80", lease.id()).await?;
+    /// // The key exists for as long as `lease` does.
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// See [`Error`]. After [`Error::Unknown`] a lease may exist, which has no keys and expires. A retry is harmless.
     pub async fn lease(&self, ttl: Duration) -> Result<Lease> {
-        let mut sent = Moment::now();
-        let ttl_s = ttl.as_secs().saturating_add((ttl.subsec_nanos() > 0).into());
-        let (id, ttl_s) = self.backend.grant(ttl_s.try_into().unwrap_or(i64::MAX)).await?;
-        let ttl = Duration::from_secs(ttl_s.unsigned_abs());
+        let sent = runtime::now();
+        let granted = self.grant_lease(ttl).await?;
         // The TTL counts from some time after a request was sent, and the grant may have waited for a leader.
-        if sent.elapsed() > ttl / RENEWALS_PER_TTL {
+        if runtime::between(sent, runtime::now()) > granted.ttl / RENEWALS_PER_TTL {
             probe!("handle: a lease is renewed at once after a slow grant");
-            sent = Moment::now();
-            if !self.backend.renew(id).await.map_err(service::Error::after_write)? {
-                return Err(Error::Unknown(Reason::Timeout));
-            }
+            return self.attach_lease(granted.id).await.map_err(|error| match error {
+                Error::NotApplied(reason) => Error::Unknown(reason),
+                Error::LeaseExpired => Error::Unknown(Reason::Timeout),
+                other => other,
+            });
         }
+        Ok(self.renew_in_background(granted.id, granted.ttl, sent))
+    }
+
+    /// Takes over a lease that was [granted](Self::grant_lease) or [detached](Lease::detach), perhaps by another
+    /// process. It is renewed from now on, and revoked when it is dropped.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let granted = store.grant_lease(Duration::from_secs(10)).await?;
+    /// let lease = store.attach_lease(granted.id).await?;
+    /// assert_eq!(lease.ttl(), granted.ttl);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::LeaseExpired`] if it has ended.
+    pub async fn attach_lease(&self, lease: LeaseId) -> Result<Lease> {
+        let mut sent = runtime::now();
+        let ttl = self.renew_lease(lease).await?;
+        // The renewal may have waited for a leader, and the TTL counts from its start.
+        if runtime::between(sent, runtime::now()) > ttl / RENEWALS_PER_TTL {
+            sent = runtime::now();
+            self.renew_lease(lease).await?;
+        }
+        Ok(self.renew_in_background(lease, ttl, sent))
+    }
+
+    fn renew_in_background(&self, id: LeaseId, ttl: Duration, sent: Moment) -> Lease {
         let (alive, lost) = oneshot::channel();
         let (release, released) = oneshot::channel();
         let store = self.clone();
-        self.spawn(async move {
-            let ended = unless(released, store.keep_alive(id, ttl, sent)).await;
+        self.spawn_own(Box::pin(async move {
+            let ended = unless(released, store.keep_alive(id.0, ttl, sent)).await;
             drop(alive);
+            if ended.is_ok() {
+                store.report(Observation::LeaseLost);
+            }
             // Also after a long outage: the lease does not expire while there is no leader.
             if !matches!(ended, Err(Err(oneshot::Canceled))) {
-                drop(store.retry(|| store.backend.revoke(id)).await);
+                drop(retry(|| store.backend.revoke(id.0)).await);
             }
-        });
-        Ok(Lease { store: self.clone(), id: LeaseId(id), ttl, lost: lost.shared(), release: Some(release) })
+        }));
+        let release = Mutex::new(Some(release));
+        Lease(Arc::new(RenewedLease { store: self.clone(), id, ttl, lost: lost.shared(), release }))
     }
 
     /// Renews a lease whose last request was `sent` at this time. Returns when the lease may have expired.
     async fn keep_alive(&self, id: i64, ttl: Duration, mut sent: Moment) {
         loop {
+            let elapsed = runtime::between(sent, runtime::now());
             let renewal = async {
-                self.sleep((sent + ttl / RENEWALS_PER_TTL).saturating_duration_since(Moment::now())).await;
-                self.retry(|| {
-                    let sent = Moment::now();
-                    self.backend.renew(id).map(move |exists| Ok(exists?.then_some(sent)))
+                self.sleep((ttl / RENEWALS_PER_TTL).saturating_sub(elapsed)).await;
+                retry(|| {
+                    let sent = runtime::now();
+                    self.backend.renew(id).map(move |ttl_s| Ok(ttl_s?.map(|_| sent)))
                 })
                 .await
             };
-            let left = (sent + (ttl - ttl / MARGINS_PER_TTL)).saturating_duration_since(Moment::now());
-            let outcome = self.timeout(left, renewal).await;
+            let outcome = timeout((ttl - ttl / MARGINS_PER_TTL).saturating_sub(elapsed), renewal).await;
             probe!("handle: a lease is given up because no renewal succeeds in time", outcome.is_none());
             match outcome {
                 Some(Ok(Some(renewed))) => sent = renewed,
@@ -109,74 +133,131 @@ impl Store {
             }
         }
     }
-
-    /// Waits briefly until the dropped leases are revoked, so that other nodes need not wait for their TTL.
-    pub(super) async fn wait_for_releases(&self) {
-        let released = async {
-            while self.releases.load(Ordering::Acquire) > 0 {
-                self.sleep(RELEASE_POLL_INTERVAL).await;
-            }
-        };
-        self.timeout(RELEASE_TIMEOUT, released).await;
-    }
 }
 
 impl Lease {
-    /// The id, for [`Op::put_with_lease`](crate::Op::put_with_lease).
+    /// The id, for [`Store::put_with_lease`] and [`Op::put_with_lease`](crate::Op::put_with_lease).
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let lease = store.lease(Duration::from_secs(10)).await?;
+    /// let put = Op::put_with_lease("owner", store.name(), lease.id());
+    /// assert!(store.txn(Txn::new().when(Compare::absent("owner")).then(put)).await?.succeeded);
+    /// # Ok(()) }
+    /// ```
     pub fn id(&self) -> LeaseId {
-        self.id
+        self.0.id
     }
 
     /// The granted TTL.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// assert_eq!(store.lease(Duration::from_millis(9_500)).await?.ttl(), Duration::from_secs(10));
+    /// # Ok(()) }
+    /// ```
     pub fn ttl(&self) -> Duration {
-        self.ttl
+        self.0.ttl
     }
 
     /// Writes a key that is deleted when this lease ends. Returns the new revision.
     ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let lease = store.lease(Duration::from_secs(10)).await?;
+    /// // Instead of lease.put("workers/n1", "10.0.0.1:80"):
+    /// store.put_with_lease("workers/n1", "10.0.0.1:80", lease.id()).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::LeaseExpired`] if it has ended.
+    #[deprecated(note = "the key is deleted at once if the lease is a temporary; use `Store::put_with_ttl`, or keep \
+                         the lease in a variable and use `Store::put_with_lease`")]
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl IntoValue) -> Result<u64> {
-        self.store.put_with_lease(bytes_of(key), value, self.id.0).await
+        self.store().put_with_lease(key, value, self.id()).await
     }
 
     /// Completes when the lease is lost for good: no renewal has succeeded for nine tenths of the TTL, a renewal has
-    /// found it revoked, or the node has stopped. That is before the lease expires, unless this process is paused
-    /// or the rates of the nodes' clocks differ by more than 5 %.
+    /// found it revoked, or the handle has stopped. That is before the lease expires, unless this process is paused
+    /// or the rates of the clocks differ by more than 5 %.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let lease = store.lease(Duration::from_secs(10)).await?;
+    /// tokio::select! {
+    ///     biased;
+    ///     () = lease.lost() => return Err("the lease is lost".into()),
+    ///     () = store.sleep(Duration::from_millis(1)) => {}
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
-        self.lost.clone().map(drop)
+        self.0.lost.clone().map(drop)
     }
 
-    /// Ends the lease, and waits until its keys are deleted.
+    /// Stops the renewals without revoking the lease. It expires after its TTL, unless somebody
+    /// [attaches](Store::attach_lease) or renews it. Unlock the locks that share it first: they stay taken until then.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let id = store.lease(Duration::from_secs(60)).await?.detach();
+    /// assert!(store.lease_info(id).await?.is_some());
+    /// # Ok(()) }
+    /// ```
+    pub fn detach(self) -> LeaseId {
+        locked(&self.0.release).take();
+        self.id()
+    }
+
+    /// Ends the lease, and waits until its keys are deleted. Locks that share it are lost.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let lease = store.lease(Duration::from_secs(10)).await?;
+    /// store.put_with_lease("workers/n1", "10.0.0.1:80", lease.id()).await?;
+    /// lease.revoke().await?;
+    /// assert_eq!(store.get("workers/n1").await?, None);
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// See [`Error`]. The revocation is then retried in the background.
-    pub async fn revoke(mut self) -> Result<()> {
-        match self.store.backend.revoke(self.id.0).await.map_err(Error::from) {
-            Ok(_) | Err(Error::LeaseExpired) => self.release = None,
-            Err(error) => return Err(error),
+    pub async fn revoke(self) -> Result<()> {
+        let revoked = self.store().revoke_lease(self.id()).await;
+        if revoked.is_ok() {
+            self.detach();
+        } else {
+            self.0.release();
         }
-        Ok(())
+        revoked
+    }
+
+    pub(super) fn store(&self) -> &Store {
+        &self.0.store
+    }
+
+    pub(super) fn share(&self) -> Self {
+        Self(self.0.clone())
     }
 }
 
-impl Drop for Lease {
-    fn drop(&mut self) {
-        if let Some(release) = self.release.take() {
-            self.store.releases.fetch_add(1, Ordering::AcqRel);
-            _ = release.send(PendingRelease(self.store.releases.clone()));
+impl RenewedLease {
+    fn release(&self) {
+        if let Some(release) = locked(&self.release).take() {
+            _ = release.send(self.store.shared.tasks.begin());
         }
     }
 }
 
-impl Drop for PendingRelease {
+impl Drop for RenewedLease {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::AcqRel);
+        self.release();
     }
 }
 
 impl fmt::Debug for Lease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Lease").field("id", &self.id).field("ttl", &self.ttl).finish_non_exhaustive()
+        f.debug_struct("Lease").field("id", &self.id()).field("ttl", &self.ttl()).finish_non_exhaustive()
     }
 }

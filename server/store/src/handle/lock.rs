@@ -1,182 +1,305 @@
-//! Locks and elections. They use the same keys as those of the REST API and of etcd's clients.
+//! Locks, and the candidates of elections.
 
 use std::time::Duration;
 
-use futures_util::stream::{self, BoxStream};
-use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
-use quorate::Bytes;
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use quorate_core::probe;
 
-use super::Store;
-use super::backend::Pending;
-use super::entry::{Entry, IntoValue, bytes_of, value_of};
+use super::entry::{IntoValue, bytes_of, value_of};
 use super::error::{Error, Result};
 use super::lease::Lease;
-use super::tasks::{RETRY_DELAY, unless};
+use super::queue::{EntryRemover, Position, Queue};
+use super::time::{RETRY_DELAY, unless};
 use super::txn::{Compare, Op, Txn};
 use super::watch::Event;
-use crate::service::{LOCK_NAME_BYTES_MAX, LockKey, LockOutcome};
+use super::{Observation, Store};
+use crate::runtime;
 
 /// A held lock, or a won election. Dropping it releases it.
 ///
 /// A holder that is paused or cut off loses the lock when its lease expires, and may not notice in time. So **fence
 /// every write**: add [`held`](Self::held) to a transaction, and pass the [`token`](Self::token) to other systems.
-///
-/// ```
-/// use std::time::Duration;
-///
-/// use quorate_store::{Op, Txn};
-///
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let store = quorate_store::Store::builder(quorate_store::NodeConfig::in_memory("n1")).start().await?;
-/// let lock = store.lock("locks/report", Duration::from_secs(10)).await?;
-/// let written = store.txn(Txn::new().when(lock.held()).then(Op::put("report", "done"))).await?;
-/// assert!(written.succeeded);
-/// lock.unlock().await?;
-/// # Ok(())
-/// # }
-/// ```
 #[derive(Debug)]
 #[must_use = "a lock is released when it is dropped"]
 pub struct Lock {
+    /// `None` if the lease is the lock's own, whose end removes the key.
+    remover: Option<EntryRemover>,
     lease: Lease,
     key: Bytes,
     token: u64,
 }
 
+/// What a caller asks of a queue.
+struct Candidacy {
+    queue: Queue,
+    value: Bytes,
+    waits: bool,
+}
+
 impl Store {
     /// Waits for a lock, however long that takes, and through elections and partitions. Waiters get the lock in the
-    /// order of their arrival, but one that loses contact with the leader queues again. Dropping the future leaves the
-    /// queue. `ttl` is how long the others must wait if the holder dies.
+    /// order of their arrival, but one that loses its lease queues again. Dropping the future leaves the queue. `ttl`
+    /// is how long the others must wait if the holder dies.
     ///
     /// The lock uses keys that begin with `name/`.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let lock = store.lock("locks/report", Duration::from_secs(10)).await?;
+    /// let written = store.txn(Txn::new().when(lock.held()).then(Op::put("report", "done"))).await?;
+    /// assert!(written.succeeded);
+    /// lock.unlock().await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// Only those that are not [transient](Error::is_transient).
     pub async fn lock(&self, name: impl AsRef<[u8]>, ttl: Duration) -> Result<Lock> {
-        let name = lock_name(name)?;
-        self.acquire(ttl, |lease| Box::pin(self.backend.lock(name.clone(), lease, None).map_ok(acquired))).await
+        Candidacy::for_lock(self, name)?.acquire(self, ttl).await
     }
 
     /// Takes a lock if it is free; `None` if it is held.
     ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let first = store.try_lock("locks/report", Duration::from_secs(10)).await?;
+    /// let second = store.try_lock("locks/report", Duration::from_secs(10)).await?;
+    /// assert!(first.is_some() && second.is_none());
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// See [`Error`]. The caller then does not hold the lock.
     pub async fn try_lock(&self, name: impl AsRef<[u8]>, ttl: Duration) -> Result<Option<Lock>> {
-        let name = lock_name(name)?;
-        let enter = |lease| self.backend.lock(name.clone(), lease, Some(Duration::ZERO)).map_ok(acquired);
-        self.attempt(ttl, &|lease| Box::pin(enter(lease))).await
+        let candidacy = Candidacy { waits: false, ..Candidacy::for_lock(self, name)? };
+        if !candidacy.is_free(self).await? {
+            return Ok(None);
+        }
+        candidacy.attempt(Lock::with_own(self.lease(ttl).await?, &candidacy.queue)).await
     }
 
     /// Waits until this caller wins an election. An election is a [lock](Self::lock) whose holder publishes a value,
-    /// such as its address. As in etcd, no other key may begin with `name/`.
+    /// such as its address. etcd's clients can take part.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let leadership = store.campaign("primary", "10.0.0.1:80", Duration::from_secs(10)).await?;
+    /// assert_eq!(store.elected("primary").await?.ok_or("no winner")?.create_revision, leadership.token());
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
-    /// Only those that are not [transient](Error::is_transient).
+    /// Only those that are not [transient](Error::is_transient). As in etcd, no other key may begin with `name/`; such
+    /// a key is named in [`Error::Rejected`].
     pub async fn campaign(&self, name: impl AsRef<[u8]>, value: impl IntoValue, ttl: Duration) -> Result<Lock> {
-        let name = lock_name(name)?;
-        let value = value_of(&name, value)?;
-        self.acquire(ttl, |lease| self.backend.campaign(name.clone(), lease, value.clone())).await
+        Candidacy::for_election(name, value)?.acquire(self, ttl).await
     }
+}
 
-    /// The entry of the current winner of an election, with its value. Its `create_revision` is the fencing token.
+impl Lease {
+    /// As [`Store::lock`], with this lease, which many locks can share. They are all lost with it, and keep it alive
+    /// until they are dropped. The lock is not reentrant.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let lease = store.lease(Duration::from_secs(10)).await?;
+    /// let first = lease.lock("shards/1").await?;
+    /// let second = lease.lock("shards/2").await?;
+    /// first.unlock().await?;
+    /// assert!(store.txn(Txn::new().when(second.held())).await?.succeeded);
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
-    /// See [`Error`].
-    pub async fn elected(&self, name: impl AsRef<[u8]>) -> Result<Option<Entry>> {
-        Ok(self.backend.elected(lock_name(name)?).await?.map(Entry::new))
+    /// [`Error::LeaseExpired`] if the lease is lost.
+    pub async fn lock(&self, name: impl AsRef<[u8]>) -> Result<Lock> {
+        Candidacy::for_lock(self.store(), name)?.acquire_with(self).await
     }
 
-    /// The current winner of an election, and then each new winner or value. A time without a winner is not reported,
-    /// nor are winners that came and went while this node had no leader. The stream ends after an error, which is not
-    /// [transient](Error::is_transient).
-    pub fn observe(&self, name: impl AsRef<[u8]>) -> BoxStream<'static, Result<Entry>> {
-        let name = match lock_name(name) {
-            Ok(name) => name,
-            Err(error) => return stream::iter([Err(error)]).boxed(),
-        };
-        let start = (self.clone(), self.backend.observe(name.clone()), None);
-        let winners = stream::try_unfold(start, move |(store, mut winners, last)| {
-            let name = name.clone();
-            async move {
-                loop {
-                    match winners.try_next().await.map_err(Error::from) {
-                        Ok(Some(winner)) if Some(winner.mod_revision) == last => continue,
-                        Ok(Some(winner)) => {
-                            let last = Some(winner.mod_revision);
-                            return Ok(Some((Entry::new(winner), (store, winners, last))));
-                        }
-                        Err(error) if !error.is_transient() => return Err(error),
-                        Ok(None) | Err(_) => store.sleep(RETRY_DELAY).await,
-                    }
-                    winners = store.backend.observe(name.clone());
-                }
-            }
-        });
-        winners.boxed()
-    }
-
-    async fn acquire<'a>(
-        &self,
-        ttl: Duration,
-        enter: impl Fn(i64) -> Pending<'a, Option<LockKey>> + Sync,
-    ) -> Result<Lock> {
-        loop {
-            match self.attempt(ttl, &enter).await {
-                Ok(Some(lock)) => return Ok(lock),
-                Err(error) if !error.is_transient() && !matches!(error, Error::LeaseExpired) => return Err(error),
-                Ok(None) | Err(_) => {
-                    probe!("handle: a waiter for a lock queues again");
-                    self.sleep(RETRY_DELAY).await;
-                }
-            }
+    /// As [`Store::try_lock`], with this lease.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let lease = store.lease(Duration::from_secs(10)).await?;
+    /// let shard = lease.try_lock("shards/1").await?;
+    /// assert!(shard.is_some() && lease.try_lock("shards/1").await?.is_none());
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// See [`Error`]. The caller then does not hold the lock.
+    pub async fn try_lock(&self, name: impl AsRef<[u8]>) -> Result<Option<Lock>> {
+        let candidacy = Candidacy { waits: false, ..Candidacy::for_lock(self.store(), name)? };
+        if !candidacy.is_free(self.store()).await? {
+            return Ok(None);
         }
+        candidacy.attempt(Lock::with_shared(self, &candidacy.queue)).await
+    }
+
+    /// As [`Store::campaign`], with this lease.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let lease = store.lease(Duration::from_secs(10)).await?;
+    /// let leadership = lease.campaign("primary", "10.0.0.1:80").await?;
+    /// assert_eq!(leadership.lease().id(), lease.id());
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::LeaseExpired`] if the lease is lost.
+    pub async fn campaign(&self, name: impl AsRef<[u8]>, value: impl IntoValue) -> Result<Lock> {
+        Candidacy::for_election(name, value)?.acquire_with(self).await
+    }
+}
+
+impl Candidacy {
+    fn for_lock(store: &Store, name: impl AsRef<[u8]>) -> Result<Self> {
+        Ok(Self { queue: Queue::of_lock(name)?, value: bytes_of(store.name()), waits: true })
+    }
+
+    fn for_election(name: impl AsRef<[u8]>, value: impl IntoValue) -> Result<Self> {
+        Ok(Self { queue: Queue::of_election(&name)?, value: value_of(name.as_ref(), value)?, waits: true })
+    }
+
+    fn is_free<'a>(&'a self, store: &'a Store) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move { Ok(matches!(self.queue.position(store, None).await?, Position::First)) })
     }
 
     /// Each attempt has a lease of its own, whose end removes the attempt's key whatever became of its requests.
-    async fn attempt<'a>(
-        &self,
-        ttl: Duration,
-        enter: &(dyn Fn(i64) -> Pending<'a, Option<LockKey>> + Sync),
-    ) -> Result<Option<Lock>> {
-        let lease = self.lease(ttl).await?;
-        let entered = unless(lease.lost(), enter(lease.id().0)).await.map_err(|()| Error::LeaseExpired)??;
-        Ok(entered.map(|LockKey { key, revision, .. }| Lock { lease, key, token: revision.unsigned_abs() }))
+    fn acquire(self, store: &Store, ttl: Duration) -> BoxFuture<'_, Result<Lock>> {
+        Box::pin(async move {
+            loop {
+                let attempt = async { self.attempt(Lock::with_own(store.lease(ttl).await?, &self.queue)).await };
+                match attempt.await {
+                    Ok(Some(lock)) => return Ok(lock),
+                    Err(error) if !error.is_transient() && !matches!(error, Error::LeaseExpired) => return Err(error),
+                    Ok(None) | Err(_) => probe!("handle: a waiter for a lock queues again"),
+                }
+                runtime::sleep(RETRY_DELAY).await;
+            }
+        })
+    }
+
+    fn acquire_with(self, lease: &Lease) -> BoxFuture<'_, Result<Lock>> {
+        Box::pin(async move {
+            loop {
+                match self.attempt(Lock::with_shared(lease, &self.queue)).await {
+                    Ok(Some(lock)) => return Ok(lock),
+                    Err(error) if !error.is_transient() => return Err(error),
+                    Ok(None) | Err(_) => runtime::sleep(RETRY_DELAY).await,
+                }
+            }
+        })
+    }
+
+    /// Puts the key of `lock` into the queue. `None` if it was deleted, or if it would have to wait and may not.
+    fn attempt(&self, mut lock: Lock) -> BoxFuture<'_, Result<Option<Lock>>> {
+        Box::pin(async move {
+            let lost = lock.lease.lost();
+            let is_first = unless(lost, self.enter(&mut lock)).await.map_err(|()| Error::LeaseExpired)??;
+            if is_first {
+                return Ok(Some(lock));
+            }
+            if !self.waits {
+                // The next caller must not find this entry. After an error it is removed in the background.
+                drop(lock.unlock().await);
+            }
+            Ok(None)
+        })
+    }
+
+    async fn enter(&self, lock: &mut Lock) -> Result<bool> {
+        let store = lock.lease.store().clone();
+        // This future may be dropped while the write is in flight.
+        lock.set_may_arrive_late(true);
+        let entered = self.queue.enter(&store, &lock.key, &self.value, lock.lease.id()).await;
+        lock.set_may_arrive_late(matches!(entered, Err(Error::Unknown(_) | Error::Internal(_))));
+        lock.token = entered?;
+        if self.waits {
+            return self.queue.wait_for_turn(&store, &lock.key, lock.token).await;
+        }
+        Ok(matches!(self.queue.position(&store, Some((&lock.key, lock.token))).await?, Position::First))
     }
 }
 
 impl Lock {
     /// The fencing token, which is greater than that of every earlier holder. A system that the holder writes to must
     /// reject a token that is lower than one it has seen.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let earlier = store.lock("disk", Duration::from_secs(10)).await?.token();
+    /// assert!(store.lock("disk", Duration::from_secs(10)).await?.token() > earlier);
+    /// # Ok(()) }
+    /// ```
     pub fn token(&self) -> u64 {
         self.token
     }
 
     /// The comparison that holds as long as this lock is held.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let lock = store.lock("locks/report", Duration::from_secs(10)).await?;
+    /// let fenced = Txn::new().when(lock.held()).then(Op::put("report", "done"));
+    /// lock.unlock().await?;
+    /// assert!(!store.txn(fenced).await?.succeeded);
+    /// # Ok(()) }
+    /// ```
     pub fn held(&self) -> Compare {
         Compare::create_revision(&self.key, self.token)
     }
 
-    /// The lease of the lock, for keys that shall end with it.
+    /// The lease of the lock. Unless it is [shared](Lease::lock), its keys end with the lock.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let lock = store.lock("locks/report", Duration::from_secs(10)).await?;
+    /// store.put_with_lease("report/progress", "0 %", lock.lease().id()).await?;
+    /// # Ok(()) }
+    /// ```
     pub fn lease(&self) -> &Lease {
         &self.lease
     }
 
     /// Completes when the lock is lost: its [lease is](Lease::lost), or its key was deleted.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let lock = store.lock("locks/report", Duration::from_secs(10)).await?;
+    /// store.delete_prefix("locks/report/").await?;
+    /// lock.lost().await;
+    /// # Ok(()) }
+    /// ```
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
-        let store = self.lease.store.clone();
+        let store = self.lease.store().clone();
         let key = self.key.clone();
         let held = self.held();
-        let deleted = async move {
-            while wait_for_deletion(&store, &key, held.clone()).await.is_err() {
-                store.sleep(RETRY_DELAY).await;
-            }
-        };
-        unless(self.lease.lost(), deleted).map(drop)
+        let lease_lost = self.lease.lost();
+        async move {
+            let deleted = async {
+                while wait_for_deletion(&store, &key, held.clone()).await.is_err() {
+                    store.sleep(RETRY_DELAY).await;
+                }
+            };
+            _ = unless(lease_lost, deleted).await;
+            store.report(Observation::LockLost);
+        }
+        .boxed()
     }
 
     /// Runs `work`, and drops it if the lock is [lost](Self::lost).
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let lock = store.lock("locks/report", Duration::from_secs(10)).await?;
+    /// let rows = lock.while_held(store.list("sales/")).await??;
+    /// assert!(rows.entries.is_empty());
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::LockLost`].
@@ -186,19 +309,54 @@ impl Lock {
 
     /// Changes the value that the winner of an election publishes.
     ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let leadership = store.campaign("primary", "starting", Duration::from_secs(10)).await?;
+    /// leadership.proclaim("10.0.0.1:80").await?;
+    /// assert_eq!(store.elected("primary").await?.ok_or("no winner")?.value, "10.0.0.1:80");
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::LockLost`] if the caller is no longer the winner.
     pub async fn proclaim(&self, value: impl IntoValue) -> Result<()> {
         let put = Txn::new().when(self.held()).then(Op::put_with_lease(&self.key, value, self.lease.id()));
-        self.lease.store.txn(put).await?.succeeded.then_some(()).ok_or(Error::LockLost)
+        self.lease.store().txn(put).await?.succeeded.then_some(()).ok_or(Error::LockLost)
     }
 
     /// Releases the lock, and waits until that is committed.
     ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// store.lock("locks/report", Duration::from_secs(10)).await?.unlock().await?;
+    /// assert!(store.try_lock("locks/report", Duration::from_secs(10)).await?.is_some());
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
-    /// See [`Lease::revoke`].
+    /// See [`Error`]. The release is then retried in the background.
     pub async fn unlock(self) -> Result<()> {
-        self.lease.revoke().await
+        let Some(mut remover) = self.remover else { return self.lease.revoke().await };
+        self.lease.store().delete(&self.key).await?;
+        remover.set_removed();
+        Ok(())
+    }
+
+    /// Not in the queue yet. As in etcd, the key is named after the lease.
+    fn with_own(lease: Lease, queue: &Queue) -> Self {
+        Self { remover: None, key: queue.key(lease.id().0.cast_unsigned()), lease, token: 0 }
+    }
+
+    /// Not in the queue yet. The key is new, so that two callers with the same lease exclude each other.
+    fn with_shared(lease: &Lease, queue: &Queue) -> Self {
+        let key = queue.key(runtime::random());
+        Self { remover: Some(EntryRemover::new(lease, &key)), key, lease: lease.share(), token: 0 }
+    }
+
+    fn set_may_arrive_late(&mut self, may_arrive_late: bool) {
+        if let Some(remover) = &mut self.remover {
+            remover.may_arrive_late = may_arrive_late;
+        }
     }
 }
 
@@ -209,21 +367,4 @@ async fn wait_for_deletion(store: &Store, key: &Bytes, held: Compare) -> Result<
         while let Event::Put(_) = changes.next_event().await? {}
     }
     Ok(())
-}
-
-fn lock_name(name: impl AsRef<[u8]>) -> Result<Bytes> {
-    let len = name.as_ref().len();
-    probe!("limit: the name of a handle's lock is exactly at its limit", len == LOCK_NAME_BYTES_MAX);
-    probe!("limit: the name of a handle's lock is above its limit", len > LOCK_NAME_BYTES_MAX);
-    match len {
-        1..=LOCK_NAME_BYTES_MAX => Ok(bytes_of(name)),
-        _ => Err(Error::Rejected(format!("the name has {len} bytes; use 1 to {LOCK_NAME_BYTES_MAX}"))),
-    }
-}
-
-fn acquired(outcome: LockOutcome) -> Option<LockKey> {
-    match outcome {
-        LockOutcome::Acquired { lock_key, .. } => Some(lock_key),
-        LockOutcome::TimedOut(_) | LockOutcome::Lost => None,
-    }
 }

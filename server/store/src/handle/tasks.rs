@@ -1,82 +1,227 @@
-//! Timers and tasks that work both on tokio and in the simulator.
+//! Tasks that work both on tokio and in the simulator, and their end when the handle stops.
 
-use std::pin::pin;
-use std::sync::Mutex;
+use std::any::Any;
+use std::fmt;
+use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_channel::oneshot;
 use futures_util::FutureExt;
-use futures_util::future::{Either, select};
-use openraft_rt::AsyncRuntime;
-use quorate::inside::{Runtime, lock};
-use quorate::{Fence, StopError};
+use futures_util::future::{AbortHandle, Abortable, BoxFuture, Shared};
 
-use super::Store;
-use super::error::Error;
-use crate::service;
+use super::time::{timeout, unless};
+use super::{Store, locked};
+use crate::runtime;
 
-/// The pause before the handle itself retries a request.
-pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// A longer sleep would overflow a clock.
-const SLEEP_MAX: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
+/// The interval at which a shutdown checks whether the tasks have ended and their leases are revoked.
+const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// How long a shutdown waits for that.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A task of [`Store::spawn_task`]. Await it for its result. Dropping it lets the task continue.
+pub struct Task<T> {
+    result: oneshot::Receiver<Result<T, TaskError>>,
+    abort: AbortHandle,
+}
+
+/// Why a [`Task`] has no result.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum TaskError {
+    /// The task has panicked with this message.
+    #[error("a task has panicked: {0}")]
+    Panicked(String),
+    /// The task was aborted, or the handle has stopped.
+    #[error("the task was cancelled")]
+    Cancelled,
+}
+
+/// The application's tasks, and the releases that a shutdown waits for.
+#[derive(Default)]
+pub(super) struct TaskSet {
+    unfinished: Arc<AtomicUsize>,
+    ending: Signal<()>,
+    first_panic: Signal<TaskError>,
+}
+
+/// Delays a shutdown until it is dropped.
+pub(super) struct Unfinished(Arc<AtomicUsize>);
+
+/// A value that is set once, and that many can wait for.
+pub(crate) struct Signal<T> {
+    sender: Mutex<Option<oneshot::Sender<T>>>,
+    receiver: Shared<oneshot::Receiver<T>>,
+}
 
 impl Store {
-    /// Sleeps by the node's clock. Unlike tokio's timers, this also works in the simulator.
-    pub fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send + use<> {
-        Runtime::sleep(duration.min(SLEEP_MAX)).boxed()
-    }
-
-    /// Runs a future for at most this long; `None` if the time ran out. A write that is cancelled in this way may still
-    /// be applied.
-    pub async fn timeout<T>(&self, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
-        unless(future, self.sleep(limit)).await.err()
-    }
-
-    /// Runs a task in the background until it ends or the node stops. Unlike `tokio::spawn`, this also works in the
-    /// simulator. Like a handle, the task keeps the node running.
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let store = self.clone();
-        drop(Runtime::spawn(async move { _ = unless(store.instance.tasks_end(), task).await }));
-    }
-
-    /// Runs `task` while this node is the Raft leader, drops it when the leadership ends, and calls it again when the
-    /// node leads again. Returns the first result of the task.
+    /// Runs a task in the background until it ends or the handle stops. Unlike `tokio::spawn`, this also works in the
+    /// simulator. Like a clone of the handle, the task keeps the node running.
     ///
-    /// This costs no writes, and the work moves as fast as the leadership. But a paused process may continue briefly
-    /// after another has taken over, and the store cannot check a [`Fence`]. Use a [lock](Self::lock) if the task's
-    /// writes to the store must be fenced.
+    /// A panic ends only its task. It is logged, and reported by the [`Task`] and by [`panicked`](Self::panicked).
     ///
-    /// # Errors
-    /// The node has stopped.
-    pub async fn while_leader<T: Send, F>(&self, mut task: impl FnMut(Fence) -> F + Send) -> Result<T, StopError>
-    where
-        F: Future<Output = T> + Send,
-    {
-        let result = Mutex::new(None);
-        let slot = &result;
-        let erased = move |fence| task(fence).map(move |done| *lock(slot) = Some(done)).boxed();
-        self.backend.while_leader(Box::new(erased)).await?;
-        Ok(lock(&result).take().expect("the task has returned"))
-    }
-
-    /// Repeats a request that does no harm if it is applied twice, until its result is not a transient error.
-    pub(super) async fn retry<T, F>(&self, request: impl Fn() -> F) -> Result<T, Error>
-    where
-        F: Future<Output = Result<T, service::Error>>,
-    {
-        loop {
-            match request().await.map_err(Error::from) {
-                Err(error) if error.is_transient() => {}
-                result => return result,
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let handle = store.clone();
+    /// let task = store.spawn_task(async move { handle.put("done", "yes").await });
+    /// let revision = task.await??;
+    /// assert_eq!(store.revision().await?, revision);
+    /// # Ok(()) }
+    /// ```
+    pub fn spawn_task<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> Task<T> {
+        let (sender, result) = oneshot::channel();
+        let (abort, registration) = AbortHandle::new_pair();
+        self.spawn_for_application(Box::pin(async move {
+            let caught = Abortable::new(AssertUnwindSafe(task).catch_unwind(), registration).await;
+            match caught {
+                Ok(Ok(output)) => drop(sender.send(Ok(output))),
+                Ok(Err(panic)) => {
+                    drop(sender.send(Err(TaskError::of_panic(&*panic))));
+                    resume_unwind(panic);
+                }
+                Err(_aborted) => {}
             }
-            self.sleep(RETRY_DELAY).await;
-        }
+        }));
+        Task { result, abort }
+    }
+
+    /// As [`spawn_task`](Self::spawn_task), for a task whose end nobody awaits.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let mut changes = store.watch("done").await?;
+    /// let handle = store.clone();
+    /// store.spawn(async move { drop(handle.put("done", "yes").await) });
+    /// changes.next_event().await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_for_application(Box::pin(task));
+    }
+
+    /// Completes when any task of this handle has panicked. A program whose tasks must all run should then exit.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// store.spawn(async { panic!("a bug") });
+    /// assert_eq!(store.panicked().await, TaskError::Panicked("a bug".into()));
+    /// # Ok(()) }
+    /// ```
+    pub fn panicked(&self) -> impl Future<Output = TaskError> + Send + use<> {
+        self.shared.tasks.first_panic.wait()
+    }
+
+    fn spawn_for_application(&self, task: BoxFuture<'static, ()>) {
+        let ending = self.shared.tasks.ending.wait();
+        let unfinished = self.shared.tasks.begin();
+        self.spawn_own(Box::pin(async move {
+            // The task's leases must begin their release before it counts as finished.
+            _ = unless(ending, task).await;
+            drop(unfinished);
+        }));
+    }
+
+    /// Spawns a task that continues while a shutdown releases the leases.
+    pub(super) fn spawn_own(&self, task: BoxFuture<'static, ()>) {
+        let store = self.clone();
+        runtime::spawn(Box::pin(async move {
+            if let Ok(Err(panic)) = unless(store.backend.tasks_end(), AssertUnwindSafe(task).catch_unwind()).await {
+                let error = TaskError::of_panic(&*panic);
+                tracing::error!("{error}");
+                store.shared.tasks.first_panic.set(error);
+                // The runtime decides what else a panic means. The simulator fails the run.
+                resume_unwind(panic);
+            }
+        }));
     }
 }
 
-/// Runs `future` unless `interrupt` completes first. `interrupt` is polled first.
-pub(super) async fn unless<T, I>(interrupt: impl Future<Output = I>, future: impl Future<Output = T>) -> Result<T, I> {
-    match select(pin!(interrupt), pin!(future)).await {
-        Either::Left((interrupted, _)) => Err(interrupted),
-        Either::Right((done, _)) => Ok(done),
+impl<T> Task<T> {
+    /// Cancels the task at its next `await`, which releases its leases and locks.
+    ///
+    /// ```
+    #[doc = include_str!("../doctest/store.txt")]
+    /// let task = store.spawn_task(std::future::pending::<()>());
+    /// task.abort();
+    /// assert_eq!(task.await, Err(TaskError::Cancelled));
+    /// # Ok(()) }
+    /// ```
+    pub fn abort(&self) {
+        self.abort.abort();
+    }
+}
+
+impl<T> Future for Task<T> {
+    type Output = Result<T, TaskError>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        self.result.poll_unpin(cx).map(|result| result.unwrap_or(Err(TaskError::Cancelled)))
+    }
+}
+
+impl<T> fmt::Debug for Task<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Task").finish_non_exhaustive()
+    }
+}
+
+impl TaskError {
+    fn of_panic(panic: &(dyn Any + Send)) -> Self {
+        let message = panic.downcast_ref::<&str>().copied().or(panic.downcast_ref::<String>().map(String::as_str));
+        Self::Panicked(message.unwrap_or("no message").to_owned())
+    }
+}
+
+impl TaskSet {
+    pub(super) fn begin(&self) -> Unfinished {
+        self.unfinished.fetch_add(1, Ordering::AcqRel);
+        Unfinished(self.unfinished.clone())
+    }
+
+    /// Ends the application's tasks, and waits briefly until all dropped leases and locks are released.
+    pub(super) async fn end(&self) {
+        self.ending.set(());
+        let finished = async {
+            while self.unfinished.load(Ordering::Acquire) > 0 {
+                runtime::sleep(RELEASE_POLL_INTERVAL).await;
+            }
+        };
+        timeout(RELEASE_TIMEOUT, finished).await;
+    }
+}
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::AcqRel);
+    }
+}
+
+impl<T: Clone + Send + Sync + 'static> Signal<T> {
+    /// Only the first value counts.
+    pub(crate) fn set(&self, value: T) {
+        if let Some(sender) = locked(&self.sender).take() {
+            drop(sender.send(value));
+        }
+    }
+
+    /// Never completes if the signal is dropped without a value.
+    pub(crate) fn wait(&self) -> BoxFuture<'static, T> {
+        let receiver = self.receiver.clone();
+        Box::pin(async move {
+            match receiver.await {
+                Ok(value) => value,
+                Err(oneshot::Canceled) => std::future::pending().await,
+            }
+        })
+    }
+}
+
+impl<T: Clone> Default for Signal<T> {
+    fn default() -> Self {
+        let (sender, receiver) = oneshot::channel();
+        Self { sender: Mutex::new(Some(sender)), receiver: receiver.shared() }
     }
 }

@@ -62,6 +62,13 @@ impl Service {
         Ok(self.execute(&KvCommand::LeaseRevoke { id }, idempotency).await?.revision)
     }
 
+    /// The clock by which leases expire. Any authenticated caller may read it.
+    pub(crate) async fn cluster_time(&self) -> Result<Duration> {
+        let view = self.view(Consistency::Linearizable).await?;
+        self.permissions(&view)?;
+        Ok(view.now())
+    }
+
     /// Older versions of the state machine let any user renew any lease. They reject anonymous callers.
     async fn check_renewal(&self, ids: Vec<i64>) -> Result<()> {
         let view = self.view(Consistency::Linearizable).await?;

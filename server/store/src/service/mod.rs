@@ -59,7 +59,7 @@ pub(crate) use self::idempotency::Idempotency;
 pub(crate) use self::kv::{HistoryStatus, RangeOutput};
 pub(crate) use self::lease::{LeaseDetails, LeaseSummary};
 pub(crate) use self::lock::{
-    ElectionObserver, LOCK_NAME_BYTES_MAX, LOCK_TTL_S, LockKey, LockLease, LockOutcome, LockRequest, RENEWALS_PER_TTL,
+    ElectionObserver, LOCK_NAME_BYTES_MAX, LOCK_TTL_S, LockKey, LockLease, LockOutcome, LockRequest,
 };
 pub use self::options::{Budgets, InitialSettings, StoreOptions};
 pub(crate) use self::quota::StoreSizes;

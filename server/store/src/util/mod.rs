@@ -2,6 +2,7 @@
 
 pub mod address;
 pub mod comma_list;
+#[cfg(feature = "embedded")]
 pub mod name;
 pub mod percent;
 pub(crate) mod prefix;

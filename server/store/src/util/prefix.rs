@@ -1,6 +1,6 @@
 //! The range of the keys with a prefix.
 
-use quorate::Bytes;
+use bytes::Bytes;
 use quorate_kv::KeyRange;
 
 /// The `key` and the `range_end` of all keys with a prefix.

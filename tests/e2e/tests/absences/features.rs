@@ -24,11 +24,11 @@ fn compiles(build: &BTreeSet<String>, name: &str) -> bool {
 fn only_their_features_bring_http_and_tls() {
     let cases = [
         ("-p quorate", false, false),
-        ("-p quorate-store", false, false),
+        ("-p quorate-store --features embedded", false, false),
         ("-p quorate-sim --features default", false, false),
         ("-p quorate-store-sim", false, false),
         ("-p quorate --features default", false, true),
-        ("-p quorate-store --features tls", false, true),
+        ("-p quorate-store --features embedded,tls", false, true),
         ("-p quorate-store --features default", true, true),
         ("-p quorate-server", true, true),
     ];
@@ -40,6 +40,16 @@ fn only_their_features_bring_http_and_tls() {
         for name in TLS_CRATES {
             assert_eq!(compiles(&build, name), has_tls, "{name} in {selection}");
         }
+    }
+}
+
+#[test]
+fn a_client_compiles_no_node() {
+    let node = ["quorate", "openraft", "openraft-rt", "redb", "axum", "hyper", "argon2", "prost-build"];
+    for selection in ["-p quorate-store --features client", "-p quorate-store --features client,tls"] {
+        let build = build_of(selection);
+        assert!(compiles(&build, "h2"));
+        assert_eq!(node.into_iter().find(|name| compiles(&build, name)), None, "{selection}");
     }
 }
 
@@ -63,7 +73,7 @@ fn only_its_feature_brings_the_crates_of_backup() {
 fn simulator_changes_no_feature_of_an_application() {
     let cases = [
         ("-p quorate", "-p quorate-sim --features quorate-sim/default"),
-        ("-p quorate-store", "-p quorate-store-sim"),
+        ("-p quorate-store --features quorate-store/embedded", "-p quorate-store-sim"),
         ("-p quorate-store --features quorate-store/default", "-p quorate-store-sim"),
     ];
     for (library, simulator) in cases {

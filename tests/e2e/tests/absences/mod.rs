@@ -4,6 +4,7 @@
 
 mod constants;
 mod cycles;
+mod examples;
 mod features;
 mod parallel_bindings;
 mod source;

@@ -12,7 +12,7 @@ use quorate::inside::Runtime;
 use serde_json::json;
 
 use super::gateway;
-use super::messages::{HealthRequest, HealthResponse};
+use super::messages::{CLIENT_SERVICE, HealthRequest, HealthResponse};
 use super::routes::GrpcRoutes;
 use crate::service::{Authz, Service, ServiceError};
 
@@ -43,8 +43,8 @@ pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
 
 fn serving_status(store: &Service, service: &str) -> i32 {
     match service {
-        "" if store.node().health().live.is_ok() => SERVING,
-        "" => NOT_SERVING,
+        "" | CLIENT_SERVICE if store.node().health().live.is_ok() => SERVING,
+        "" | CLIENT_SERVICE => NOT_SERVING,
         _ => SERVICE_UNKNOWN,
     }
 }

@@ -9,7 +9,7 @@ use super::messages::{CompactionRequest, HeaderOnly, RangeStreamResponse};
 use super::method::{UnaryResponse, WireFormat};
 use super::routes::{ADMIN, GrpcRoutes};
 use crate::service::memory::Reserved;
-use crate::service::{Authz, Error, Executed, Idempotency, RangeOutput};
+use crate::service::{Authz, Error, Executed, Idempotency, RangeOutput, Service};
 
 impl From<RangeOutput> for UnaryOutput {
     fn from(output: RangeOutput) -> Self {
@@ -45,13 +45,7 @@ pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
             let chunks = stream::once(chunks).try_flatten().err_into();
             chunks.map_ok(move |Reserved { value, memory }| Reserved { value: wrap(value), memory })
         })
-        .unary("Put", &["kv/put"], Authz::Permission, |store, request: PutRequest| async move {
-            store.record_key(&request.key);
-            let Reserved { value: Executed { revision, outcome, .. }, memory } =
-                store.put(PutCommand::from(request), Idempotency::NONE).await?;
-            let KvOutcome::Put { prev_kv, .. } = outcome else { return Err(Error::unexpected_response()) };
-            Ok(Reserved { value: PutResponse { header: Some(store.header(revision)), prev_kv }, memory })
-        })
+        .unary("Put", &["kv/put"], Authz::Permission, |store, request| put(store, request, Idempotency::NONE))
         .unary("DeleteRange", &["kv/deleterange"], Authz::Permission, |store, request| async move {
             store.delete_range(request, Idempotency::NONE).await
         })
@@ -63,4 +57,16 @@ pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
             }
             Ok(HeaderOnly { header })
         })
+}
+
+pub(super) async fn put(
+    store: Service,
+    request: PutRequest,
+    idempotency: &Idempotency,
+) -> Result<Reserved<PutResponse>, Error> {
+    store.record_key(&request.key);
+    let Reserved { value: Executed { revision, outcome, .. }, memory } =
+        store.put(PutCommand::from(request), idempotency).await?;
+    let KvOutcome::Put { prev_kv, .. } = outcome else { return Err(Error::unexpected_response()) };
+    Ok(Reserved { value: PutResponse { header: Some(store.header(revision)), prev_kv }, memory })
 }

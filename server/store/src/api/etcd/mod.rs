@@ -7,6 +7,7 @@
 //! ```
 
 mod auth;
+mod client;
 mod cluster;
 mod election;
 mod framing;
@@ -20,7 +21,6 @@ mod health;
 mod kv;
 mod lease;
 mod maintenance;
-pub mod messages;
 mod method;
 mod protobuf;
 mod routes;
@@ -42,6 +42,7 @@ pub(crate) use self::protobuf::GrpcMethods;
 use self::routes::GrpcRoutes;
 pub(crate) use self::routes::message_bytes_max;
 pub(crate) use self::status::panicked;
+pub(crate) use crate::messages;
 use crate::service::Service;
 use crate::util::version::ETCD_VERSION;
 
@@ -86,8 +87,17 @@ fn leader_tasks(node: Node) -> BoxFuture<'static, ()> {
 
 /// The router, and its gRPC methods for a server that calls them directly.
 pub(crate) fn routes(store: Service) -> (Router, GrpcMethods) {
-    let services =
-        [kv::add, watch::add, lease::add, cluster::add, maintenance::add, election::add, auth::add, health::add];
+    let services = [
+        kv::add,
+        watch::add,
+        lease::add,
+        cluster::add,
+        maintenance::add,
+        election::add,
+        auth::add,
+        health::add,
+        client::add,
+    ];
     let (router, methods) =
         services.into_iter().fold(GrpcRoutes::new(store.clone()), |routes, add| add(routes)).finish();
     // Without `with_state`, axum would rebuild each handler's route for every request.

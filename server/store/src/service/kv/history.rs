@@ -58,7 +58,7 @@ impl Service {
                 begins,
                 keep_bytes = retention.bytes,
                 "the history's size limit has overtaken a client's own compaction: its lists and watches may fail as \
-                 compacted. Raise the limit with `quorate retention --size SIZE`"
+                 compacted. Raise the limit with `quorate retention --size SIZE` or Store::set_retention"
             );
         }
     }

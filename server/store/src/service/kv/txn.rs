@@ -30,8 +30,15 @@ struct TxnCost {
 impl Service {
     /// A transaction of etcd's API.
     pub(crate) async fn txn_reserved(&self, request: TxnRequest) -> Result<Reserved<TxnResponse>> {
-        self.run_txn(request, Idempotency::NONE, |state, txn, reserve| quorate_kv::read_txn_within(state, txn, reserve))
-            .await
+        self.idempotent_txn(request, Idempotency::NONE).await
+    }
+
+    pub(crate) async fn idempotent_txn(
+        &self,
+        request: TxnRequest,
+        idempotency: &Idempotency,
+    ) -> Result<Reserved<TxnResponse>> {
+        self.run_txn(request, idempotency, |state, txn, reserve| quorate_kv::read_txn_within(state, txn, reserve)).await
     }
 
     /// A transaction that is limited to the read budget of a write, even if it is read-only.

@@ -56,6 +56,7 @@ pub(super) const SERVICES: &[(&str, &[&str])] = &[
     ("v3lockpb.Lock", &["Lock", "Unlock"]),
     ("v3electionpb.Election", &["Campaign", "Proclaim", "Leader", "Observe", "Resign"]),
     ("grpc.health.v1.Health", &["Check", "Watch"]),
+    ("quoratepb.Client", &["Put", "Txn", "Time"]),
 ];
 
 /// gRPC's codes by number, as Go spells them.

@@ -151,7 +151,7 @@ impl MemoryPool {
     pub(crate) fn record(&self, kind: MemoryKind, shortage: Shortage) {
         let Some(effect) = self.lock().shortages.record(kind, shortage) else { return };
         let pool_mib = self.size().bytes() >> 20;
-        tracing::warn!(effect, pool_mib, "the memory limit binds; if that lasts, raise --memory-limit-mib");
+        tracing::warn!(effect, pool_mib, "the memory limit binds; if that lasts, raise it");
     }
 
     fn lock(&self) -> MutexGuard<'_, PoolState> {

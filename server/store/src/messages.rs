@@ -1,9 +1,17 @@
-//! The protobuf messages that only this API uses. The store's messages are in [`quorate_kv::api`].
+//! The protobuf messages that only etcd's API and its client use. The store's messages are in [`quorate_kv::api`].
 
-use quorate::Bytes;
+use bytes::{Buf, BufMut, Bytes};
+use prost::encoding::{self, DecodeContext, WireType};
+use prost::{DecodeError, Message};
 use quorate_kv::api::{Event, KeyValue, RangeResponse, ResponseHeader};
 use quorate_kv::auth::Permission;
+use quorate_kv::json::{Json, Names};
 use quorate_kv::{Alarm, json_message};
+
+/// Quorate's own gRPC service. A health check for this name tells a client whether the server has it.
+pub(crate) const CLIENT_SERVICE: &str = "quoratepb.Client";
+/// The field of the idempotency key, far above those of etcd's messages.
+const KEY_FIELD: u32 = 1_000;
 
 /// Defines messages for protobuf and JSON. A field name may be followed by its JSON name, and by the names of its enum
 /// values.
@@ -278,6 +286,11 @@ messages! {
         #[prost(message, repeated, tag = "2")] perm: Vec<Permission>,
     }
 
+    // Quorate's own
+    TimeResponse {
+        #[prost(uint64, tag = "1")] nanos: u64,
+    }
+
     // Health
     HealthRequest {
         #[prost(string, tag = "1")] service: String,
@@ -308,4 +321,52 @@ json_message! {
         WatchKind::Create: "create_request", WatchKind::Cancel: "cancel_request",
         WatchKind::Progress: "progress_request"
     } }
+}
+
+/// One of etcd's requests, with an idempotency key as a further field.
+#[derive(Default)]
+pub(crate) struct Keyed<Q> {
+    pub(crate) request: Q,
+    pub(crate) key: Bytes,
+}
+
+impl<Q: Message> Message for Keyed<Q> {
+    fn encode_raw(&self, out: &mut impl BufMut) {
+        self.request.encode_raw(out);
+        encoding::bytes::encode(KEY_FIELD, &self.key, out);
+    }
+
+    fn merge_field(
+        &mut self,
+        field: u32,
+        wire_type: WireType,
+        input: &mut impl Buf,
+        context: DecodeContext,
+    ) -> Result<(), DecodeError> {
+        if field == KEY_FIELD {
+            encoding::bytes::merge(wire_type, &mut self.key, input, context)
+        } else {
+            self.request.merge_field(field, wire_type, input, context)
+        }
+    }
+
+    fn encoded_len(&self) -> usize {
+        self.request.encoded_len() + encoding::bytes::encoded_len(KEY_FIELD, &self.key)
+    }
+
+    fn clear(&mut self) {
+        self.request.clear();
+        self.key.clear();
+    }
+}
+
+/// The gateway has no route for these.
+impl<Q: Json> Json for Keyed<Q> {
+    fn read(value: &serde_json::Value, names: Names) -> Result<Self, String> {
+        Ok(Self { request: Q::read(value, names)?, key: Bytes::new() })
+    }
+
+    fn write(&self, names: Names, out: &mut String) {
+        self.request.write(names, out);
+    }
 }
