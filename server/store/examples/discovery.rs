@@ -5,13 +5,12 @@
 //! `GET /directory` shows a process's copy. The store's own API is at the same address, so
 //! `quorate put app/config/color amber --api localhost:8081` changes a setting, and `/ui` shows the keys.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
 use axum::routing::get;
-use quorate_store::{Entry, Error, Event, NodeConfig, Store};
+use quorate_store::{Error, Mirror, NodeConfig, Store};
 
 /// Services are below `app/services/`, and settings below `app/config/`.
 pub const PREFIX: &str = "app/";
@@ -19,7 +18,7 @@ pub const PREFIX: &str = "app/";
 const TTL: Duration = Duration::from_secs(3);
 
 /// A local copy of the keys. Reading it costs no request, and works without a quorum.
-pub type Directory = Arc<Mutex<BTreeMap<String, String>>>;
+pub type Directory = Mirror<String>;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -30,16 +29,13 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let members = members.iter().filter_map(|member| member.split_once('='));
     let node = NodeConfig::durable(name, format!("data/{name}")).bootstrap(members);
 
-    let directory = Directory::default();
+    // The routes are served while the node still waits for its cluster.
+    let directory = Arc::new(OnceLock::new());
     let shown = directory.clone();
-    let show = async move || {
-        let keys = shown.lock().expect("no panic");
-        keys.iter().map(|(key, value)| format!("{key} = {value}\n")).collect::<String>()
-    };
-    let routes = Router::new().route("/directory", get(show));
+    let routes = Router::new().route("/directory", get(async move || shown.get().map(show).unwrap_or_default()));
     let store = Store::builder(node).serve(address).routes(routes).start().await?;
-    tokio::try_join!(register(&store, address), follow(&store, &directory))?;
-    Ok(())
+    directory.set(follow(&store).await?).expect("it is set only here");
+    Ok(register(&store, address).await?)
 }
 
 /// Keeps this process registered for as long as it runs and can reach the cluster.
@@ -47,50 +43,38 @@ pub async fn register(store: &Store, address: &str) -> Result<(), Error> {
     let key = format!("{PREFIX}services/{}", store.name());
     let stay_registered = async || {
         let lease = store.lease(TTL).await?;
-        let revision = lease.put(&key, address).await?;
+        let revision = store.put_with_lease(&key, address, lease.id()).await?;
         tracing::info!("registered at revision {revision}");
         lease.lost().await;
-        Err(Error::LeaseExpired)
+        Ok(())
     };
     loop {
-        recover(store, stay_registered().await).await?;
-    }
-}
-
-/// Keeps the directory equal to the store.
-pub async fn follow(store: &Store, directory: &Directory) -> Result<(), Error> {
-    loop {
-        recover(store, list_and_watch(store, directory).await).await?;
-    }
-}
-
-/// Reads all keys at one revision, and then applies every change after that revision.
-async fn list_and_watch(store: &Store, directory: &Directory) -> Result<(), Error> {
-    let pair = |entry: &Entry| (entry.key_str().into_owned(), entry.value_str().into_owned());
-    let listing = store.list(PREFIX).await?;
-    tracing::info!("listed {} keys at revision {}", listing.entries.len(), listing.revision);
-    *directory.lock().expect("no panic") = listing.entries.iter().map(pair).collect();
-
-    let mut changes = store.watch_prefix_after(PREFIX, listing.revision);
-    loop {
-        let event = changes.next_event().await?;
-        tracing::info!("saw the change at revision {}", event.revision());
-        let mut keys = directory.lock().expect("no panic");
-        match &event {
-            Event::Put(entry) => keys.extend([pair(entry)]),
-            Event::Delete { .. } => _ = keys.remove(&*event.key_str()),
+        if let Err(error) = stay_registered().await {
+            recover(store, error).await?;
         }
     }
+}
+
+/// Loads the directory, which then follows the store by itself.
+pub async fn follow(store: &Store) -> Result<Directory, Error> {
+    loop {
+        match store.mirror_with(PREFIX, |entry| Ok(entry.value_str().into_owned())).await {
+            Ok(directory) => return Ok(directory),
+            Err(error) => recover(store, error).await?,
+        }
+    }
+}
+
+fn show(directory: &Directory) -> String {
+    directory.read(|keys| keys.iter().map(|(entry, value)| format!("{} = {value}\n", entry.key_str())).collect())
 }
 
 /// Pauses after an error that starting over can cure, and returns any other.
-async fn recover(store: &Store, result: Result<(), Error>) -> Result<(), Error> {
-    match result {
-        Err(error) if error.is_transient() || matches!(error, Error::LeaseExpired | Error::Compacted { .. }) => {
-            tracing::info!("starting over: {error}");
-            store.sleep(Duration::from_millis(200)).await;
-            Ok(())
-        }
-        other => other,
+async fn recover(store: &Store, error: Error) -> Result<(), Error> {
+    if !error.is_transient() && !matches!(error, Error::LeaseExpired | Error::Compacted { .. }) {
+        return Err(error);
     }
+    tracing::info!("starting over: {error}");
+    store.sleep(Duration::from_millis(200)).await;
+    Ok(())
 }

@@ -15,8 +15,8 @@ struct Directories(Mutex<BTreeMap<String, Directory>>);
 
 impl Application for Directories {
     async fn run(&self, store: Store, process: Process) -> Result<(), Error> {
-        let directory = Directory::default();
-        self.0.lock().expect("no panic").insert(store.name().to_owned(), directory.clone());
+        let directory = follow(&store).await?;
+        self.0.lock().expect("no panic").insert(store.name().to_owned(), directory);
         let operator = async {
             for _ in 0..5 {
                 store.sleep(Duration::from_millis(process.random(3000))).await;
@@ -24,25 +24,18 @@ impl Application for Directories {
             }
             Ok(())
         };
-        tokio::try_join!(register(&store, "10.0.0.1:80"), follow(&store, &directory), operator).map(drop)
+        tokio::try_join!(register(&store, "10.0.0.1:80"), operator).map(drop)
     }
 
     async fn verify(&self, store: Store) -> Result<(), String> {
         let listing = store.list(PREFIX).await.map_err(|error| error.to_string())?;
-        let copy = self.0.lock().expect("no panic")[store.name()].lock().expect("no panic").clone();
-        if let Some(missed) = listing.entries.iter().find(|it| copy.get(&*it.key_str()) != Some(&it.value_str().into()))
-        {
-            return Err(format!(
-                "the directory lacks {}, written at revision {}",
-                missed.key_str(),
-                missed.mod_revision
-            ));
-        }
-        if copy.len() > listing.entries.len() {
-            return Err(format!("the directory has a deleted key: {copy:?}"));
+        let directory = self.0.lock().expect("no panic").get(store.name()).cloned().ok_or("no directory is loaded")?;
+        let copy = directory.read(|keys| Vec::from_iter(keys.iter().map(|(entry, _)| entry.clone())));
+        if copy != listing.entries {
+            return Err(format!("the directory has {copy:?}, and the store has {:?}", listing.entries));
         }
         let own = format!("{PREFIX}services/{}", store.name());
-        if copy.contains_key(&own) { Ok(()) } else { Err(format!("{own} is not registered")) }
+        if directory.get(&own).is_some() { Ok(()) } else { Err(format!("{own} is not registered")) }
     }
 }
 
