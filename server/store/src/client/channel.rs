@@ -127,8 +127,11 @@ impl Channel {
     where
         F: Future<Output = Result<T, Failure>>,
     {
+        let started = runtime::now();
         let mut pause = PAUSE_MIN;
+        let mut refusals = 0;
         loop {
+            let attempted = runtime::now();
             let failure = match self.connection().await {
                 Err(failure) => failure,
                 Ok(connection) => {
@@ -148,6 +151,16 @@ impl Channel {
             }
             if failure.is_final {
                 return Err(failure.error);
+            }
+            if failure.code.is_some() && matches!(failure.error, Error::NotApplied(_)) {
+                refusals += 1;
+                // A member waits for a leader before it refuses. If the timeout ended that wait, a write would be
+                // unknown.
+                let now = runtime::now();
+                let next_end = runtime::between(started, now) + pause + runtime::between(attempted, now) * 5 / 4;
+                if refusals >= self.settings.endpoints.len() && next_end > self.settings.request_timeout {
+                    return Err(failure.error);
+                }
             }
             attempts.last_error = Some(failure.error);
             // The random part keeps the clients of a failed node from retrying in step.

@@ -12,6 +12,7 @@ use h2::client::SendRequest;
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderName, HeaderValue, Method, Request, Uri};
 use prost::Message;
+use quorate_core::wire::Reason;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::call::{Call, Peer, frame};
@@ -104,6 +105,14 @@ impl Connection {
             Ok(_) => connection.is_quorate.store(true, Ordering::Relaxed),
             // etcd does not know that service. Any other refusal must not hide that the server is Quorate.
             Err(failure) if failure.is_final => {}
+            Err(Failure { error: Error::Unknown(Reason::Unreachable(why)), code: None, .. }) => {
+                let advice = if url.is_https() {
+                    "if it requires a client certificate, check Connect::certificate_files"
+                } else {
+                    "if it uses TLS, write https://"
+                };
+                return Err(Failure::unsent(format!("{why}; {advice}")));
+            }
             Err(failure) => return Err(failure),
         }
         Ok(connection)
