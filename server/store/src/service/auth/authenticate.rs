@@ -91,12 +91,15 @@ impl Service {
         let Ok(AuthView { view, is_confirmed }) = self.auth_view().await else {
             return Ok(self.ignore_credentials(false));
         };
-        let is_signed = |token: &AuthToken| {
-            let user = view.query(|state| User::read(state, &token.name)).ok().flatten();
-            user.is_some_and(|user| AuthToken::verify(text, &user.secret, self.node.cluster_id()))
-        };
         let is_unexpired = |token: &AuthToken| view.now().saturating_sub(token.issued) < self.options.token_ttl;
-        let Some(token) = AuthToken::parse(text).filter(is_unexpired).filter(is_signed) else {
+        let token = AuthToken::parse(text).filter(is_unexpired);
+        let user = match view.query(|state| User::read(state, &token.as_ref()?.name)) {
+            // A row that is corrupt until its repair does not revoke a token.
+            Err(error) if is_auth_enabled(&view)? => return Err(error.into()),
+            read => read.ok().flatten(),
+        };
+        let is_signed = user.is_some_and(|user| AuthToken::verify(text, &user.secret, self.node.cluster_id()));
+        let Some(token) = token.filter(|_| is_signed) else {
             return if is_auth_enabled(&view)? {
                 Err(if is_confirmed { PermissionError::Revoked.into() } else { unconfirmed_error() })
             } else {
