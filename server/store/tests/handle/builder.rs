@@ -62,7 +62,7 @@ async fn application_keeps_its_permissions_when_authentication_is_enabled() {
     assert_eq!(send("POST /v3/auth/enable", "{}").await, 200);
     assert_eq!(send("GET /kv/a", "").await, 401);
     let lock = store.lock("l", LONG).await.expect("it is free");
-    let revision = lock.lease().put("a", "1").await.expect("it is written");
+    let revision = store.put_with_lease("a", "1", lock.lease().id()).await.expect("it is written");
     assert_eq!(within(changes.next_event()).await.expect("it is permitted").revision(), revision);
     assert_eq!(store.list("").await.expect("it is permitted").entries.len(), 2);
     assert!(store.backup().await.is_ok());

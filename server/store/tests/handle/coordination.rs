@@ -14,8 +14,8 @@ async fn lease_outlives_its_ttl_and_ends_when_dropped() -> Result<(), Error> {
     let lease = store.lease(Duration::from_millis(4500)).await?;
     let dropped = store.lease(LONG).await?;
     assert_eq!(lease.ttl(), Duration::from_secs(5));
-    lease.put("renewed", "").await?;
-    dropped.put("dropped", "").await?;
+    store.put_with_lease("renewed", "", lease.id()).await?;
+    store.put_with_lease("dropped", "", dropped.id()).await?;
     let mut changes = store.watch("dropped").await?;
     let id = dropped.id();
     drop(dropped);
@@ -32,7 +32,7 @@ async fn lease_outlives_its_ttl_and_ends_when_dropped() -> Result<(), Error> {
 async fn lease_is_lost_without_a_quorum_and_stale_reads_continue() -> Result<(), Error> {
     let stores = three().await;
     let lease = stores[0].lease(Duration::from_secs(5)).await?;
-    lease.put("a", "1").await?;
+    stores[0].put_with_lease("a", "1", lease.id()).await?;
     stores[0].get("a").await?;
     for store in &stores[1..] {
         store.stop().await.expect("it stops");

@@ -1,6 +1,7 @@
-//! The examples, as three processes each.
+//! The examples, as several processes each.
 
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::process::{Child, Command};
 
@@ -9,7 +10,7 @@ use tempfile::TempDir;
 use crate::{eventually, free_addresses, http};
 
 /// Killed on drop.
-struct Process(Child);
+pub struct Process(pub Child);
 
 impl Drop for Process {
     fn drop(&mut self) {
@@ -20,12 +21,18 @@ impl Drop for Process {
 
 /// Starts the node `n{index + 1}`, whose output goes to the file `index`.
 fn spawn(example: &str, dir: &TempDir, index: usize, address: Option<&str>, peers: &[String]) -> Process {
+    let members = (1..).zip(peers).map(|(number, peer)| format!("n{number}={peer}"));
+    let args = [format!("n{}", index + 1)].into_iter().chain(address.map(str::to_owned)).chain(members);
+    run(example, dir, &index.to_string(), args)
+}
+
+/// Starts an example, whose output goes to a file in `dir`.
+fn run(example: &str, dir: &TempDir, file: &str, args: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Process {
     let test = std::env::current_exe().expect("this process has a binary");
     let binary = test.ancestors().nth(2).expect("it is in deps").join("examples").join(example);
-    let members = (1..).zip(peers).map(|(number, peer)| format!("n{number}={peer}"));
-    let output = File::create(dir.path().join(index.to_string())).expect("the directory is writable");
+    let output = File::create(dir.path().join(file)).expect("the directory is writable");
     let mut command = Command::new(binary);
-    command.arg(format!("n{}", index + 1)).args(address).args(members).current_dir(dir.path()).stdout(output);
+    command.args(args).current_dir(dir.path()).stdout(output);
     Process(command.spawn().expect("the example is built: run `cargo test` without `--test`"))
 }
 
@@ -63,4 +70,28 @@ async fn discovery_follows_settings_and_forgets_a_dead_process() {
         .await;
     processes[2] = None;
     shows(format!("app/config/size = 7\n{}", services(2))).await;
+}
+
+#[tokio::test]
+async fn job_queue_retries_a_job_and_uses_a_remote_worker() {
+    let dir = TempDir::new().expect("a directory");
+    let [api, peer] = free_addresses::<2>(73);
+    let output = |file: &str| fs::read_to_string(dir.path().join(file)).expect("it was created");
+    let run_jobs = async |names: &[&str], input: &str, expected: &str| {
+        let submit = |name: &&str| run("job_queue", &dir, name, ["submit", &api, name, input]);
+        let _submitters = Vec::from_iter(names.iter().map(submit));
+        for name in names {
+            eventually(async || output(name).ends_with('\n')).await;
+            assert_eq!(output(name).trim_end(), expected);
+        }
+    };
+    let _worker = run("job_queue", &dir, "worker", ["worker", &api]);
+    let _member = run("job_queue", &dir, "member", ["member", "n1", &api, &format!("n1={peer}")]);
+    run_jobs(&["invalid"], "x", r#"attempt 3: Err("x is not a number")"#).await;
+    // The member is nearer to the queue, so the worker gets a job only while the member is busy.
+    eventually(async || {
+        run_jobs(&["a", "b", "c", "d"], "12", r#"attempt 1: Ok("144")"#).await;
+        !output("worker").is_empty()
+    })
+    .await;
 }

@@ -1,30 +1,11 @@
-//! Reads, writes, transactions and watches.
+//! Limits, scans and watches of the embedded handle, beyond the conformance suite.
 
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt};
-use quorate_store::{Compare, Error, Event, Json, Op, Reason, Txn};
+use quorate_store::{Error, Json, Op, Reason, Txn};
 
 use crate::{eventually, single, within};
-
-#[tokio::test]
-async fn keys_have_revisions_versions_and_a_history() -> Result<(), Error> {
-    let store = single().await;
-    let first = store.put("a", "1").await?;
-    let second = store.put(b"a", vec![0xff]).await?;
-    let entry = store.get("a").await?.expect("it exists");
-    assert_eq!((entry.create_revision, entry.mod_revision, entry.version), (first, second, 2));
-    assert_eq!((&entry.value[..], entry.lease), (&[0xff][..], None));
-    assert_eq!(store.get_at("a", first).await?.expect("it existed").value, "1");
-    assert_eq!(store.get_at("a", 0).await?, None);
-    assert!(matches!(store.get_at("a", u64::MAX).await, Err(Error::Rejected(_))));
-    assert_eq!([store.delete("a").await?, store.delete("a").await?], [true, false]);
-    assert_eq!(store.revision().await?, second + 1);
-    store.compact(second).await?;
-    store.compact(first).await?;
-    assert!(matches!(store.get_at("a", first).await, Err(Error::Compacted { oldest }) if oldest == second));
-    Ok(())
-}
 
 #[tokio::test]
 async fn invalid_requests_are_rejected_permanently() -> Result<(), Error> {
@@ -41,31 +22,13 @@ async fn invalid_requests_are_rejected_permanently() -> Result<(), Error> {
         store.txn(Txn::new().otherwise(Op::put("a", not_json))).await.err(),
     ];
     assert!(errors.iter().all(|error| error.as_ref().is_some_and(|error| !error.is_transient())), "{errors:#?}");
+    assert!(errors[..5].iter().all(|error| matches!(error, Some(Error::Rejected(_)))), "{errors:#?}");
     assert_eq!(store.list("").await?.entries, []);
     store.put("a", "text").await?;
     let error = store.get("a").await?.expect("it exists").json::<u8>().expect_err("it is no number");
     assert!(error.to_string().starts_with("the value of \"a\": "), "{error}");
     store.set_quota(1).await?;
     assert!(matches!(store.put("b", "1").await, Err(Error::QuotaExceeded)));
-    Ok(())
-}
-
-#[tokio::test]
-async fn transaction_applies_one_branch() -> Result<(), Error> {
-    let store = single().await;
-    let create = Txn::new().when(Compare::absent("a")).then(Op::put("a", Json(1))).otherwise(Op::get("a"));
-    let created = store.txn(create.clone()).await?;
-    let found = store.txn(create).await?;
-    assert!(created.succeeded && created.entries.is_empty() && !found.succeeded);
-    let entry = found.entries[0].clone().expect("it exists");
-    assert_eq!((entry.json::<u8>()?, entry.mod_revision, found.revision), (1, created.revision, created.revision));
-    store.put("ab", "").await?;
-    store.put("b", "").await?;
-    let all = Txn::new().when(Compare::unchanged(&entry)).when(Compare::exists("b")).when(Compare::value("a", "1"));
-    let deleted = store.txn(all.clone().then(Op::delete_prefix("a")).then(Op::get("a"))).await?;
-    assert_eq!((deleted.succeeded, deleted.deleted, deleted.entries), (true, 2, vec![None]));
-    assert!(!store.txn(all).await?.succeeded);
-    assert_eq!(store.delete_prefix("").await?, 1);
     Ok(())
 }
 
@@ -88,24 +51,6 @@ async fn scan_reads_every_page_at_one_revision() -> Result<(), Error> {
     store.compact(newest).await?;
     let last = overtaken.collect::<Vec<_>>().await.pop();
     assert!(matches!(last, Some(Err(Error::Compacted { oldest })) if oldest == newest), "{last:?}");
-    Ok(())
-}
-
-#[tokio::test]
-async fn watch_reports_exactly_the_later_changes_of_its_keys() -> Result<(), Error> {
-    let store = single().await;
-    let before = store.put("a/1", "before").await?;
-    let mut prefix = store.watch_prefix("a/").await?;
-    let mut key = store.watch("a/1").await?;
-    assert!(store.txn(Txn::new().then(Op::put("a/10", "x")).then(Op::delete("a/1"))).await?.succeeded);
-    store.put("b", "other").await?;
-    store.put("a/2", "last").await?;
-    let deleted = Event::Delete { key: "a/1".into(), revision: before + 1 };
-    assert_eq!(within(key.next_event()).await?, deleted);
-    let events: Vec<_> = within((&mut prefix).take(3).try_collect()).await?;
-    let seen = Vec::from_iter(events.iter().map(|event| (&event.key()[..], event.revision() - before)));
-    assert_eq!(seen, [(&b"a/10"[..], 1), (b"a/1", 1), (b"a/2", 3)]);
-    assert_eq!(within(store.watch_after("a/1", 0).next_event()).await?.revision(), before);
     Ok(())
 }
 

@@ -1,10 +1,15 @@
-//! The embedded store on tokio, with real disks and sockets.
+//! The embedded and the remote handle on tokio, with real disks and sockets.
 
 mod builder;
 mod cluster;
+mod conformance;
 mod coordination;
 mod examples;
 mod keys;
+mod logging;
+mod mirror;
+mod remote;
+mod tasks;
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -12,10 +17,23 @@ use std::time::Duration;
 
 use quorate_store::{NodeConfig, Store};
 
+use self::conformance::Server;
+
 /// Far above what anything here takes.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// A lease that outlasts every test.
 const LONG: Duration = Duration::from_secs(600);
+
+#[tokio::test]
+async fn embedded_handle_conforms() {
+    assert_conforms(&single().await, Server::Quorate).await;
+}
+
+async fn assert_conforms(store: &Store, server: Server) {
+    if let Err(failures) = conformance::run(store, server).await {
+        panic!("{failures}");
+    }
+}
 
 async fn start(node: NodeConfig) -> Store {
     Store::builder(node).start().await.expect("it starts")
@@ -53,8 +71,14 @@ async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
 
 /// Sends `METHOD /path` with a body, and returns the status and the body of the response.
 async fn http(url: &str, request: &str, body: &str) -> std::io::Result<(u16, String)> {
+    http_with_headers(url, request, "", body).await
+}
+
+/// Each line of `headers` ends with CRLF.
+async fn http_with_headers(url: &str, request: &str, headers: &str, body: &str) -> std::io::Result<(u16, String)> {
     let address = url.trim_start_matches("http://").to_owned();
-    let request = format!("{request} HTTP/1.0\r\nHost: {address}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    let length = body.len();
+    let request = format!("{request} HTTP/1.0\r\nHost: {address}\r\n{headers}Content-Length: {length}\r\n\r\n{body}");
     let exchange = move || {
         let mut stream = TcpStream::connect(address)?;
         let mut response = String::new();
