@@ -11,6 +11,7 @@ pub(super) const LEASES_LOST: &str = "leases of the handle that were lost";
 pub(super) const LOCKS_AFTER_DROPS: &str = "locks of the handle that followed a dropped holder and a dropped waiter";
 pub(super) const RUNS_WITH_ENDED_TASK: &str = "runs in which a transfer ended a leader task";
 pub(super) const RUNS_WITH_DELETED_LOCK: &str = "runs in which only the deletion of its key ended a wait in Lock::lost";
+pub(super) const UPDATES_RETRIED: &str = "updates of the handle that met a conflict";
 pub(super) const WATCHES_RESUMED: &str = "watches of the handle that were resumed";
 pub(super) const WRITES_OVER_QUOTA: &str = "writes of the handle that exceeded the quota";
 pub(super) const WRITES_CANCELLED: &str = "writes of the handle that were cancelled";
@@ -27,6 +28,7 @@ pub(crate) const GOALS: &[Goal] = &[
     (LOCKS_AFTER_DROPS, PROBE),
     (RUNS_WITH_ENDED_TASK, PROBE),
     (RUNS_WITH_DELETED_LOCK, PROBE),
+    (UPDATES_RETRIED, PROBE),
     (WATCHES_RESUMED, PROBE),
     (WRITES_OVER_QUOTA, PROBE),
     (WRITES_CANCELLED, PROBE),

@@ -44,7 +44,7 @@ pub enum Preset {
     Cost,
     /// Both APIs, with continuous backup to a bucket that is slow, fails and loses responses.
     Archive,
-    /// A program that embeds the store, and calls the methods of `Store`, `Lease`, `Lock` and `Watch`.
+    /// A program that embeds the store, and calls the methods of `Store` and of the types that it returns.
     Applications,
     /// A program that embeds the library, and calls the methods of `Node`.
     Library,
@@ -143,6 +143,8 @@ impl Preset {
         plan.knobs = knobs::draw(seed);
         if let Some(program) = self.program() {
             plan.workload.api = format!("{}{}", name_of(&self), Activities::draw(program.activities, seed));
+            // `Store::update` relies on the documented lifetime of an idempotency record.
+            plan.knobs.retain(|name, _| !name.starts_with("apply.idempotency_age_"));
             plan.workload.clients = 1;
             plan.workload.burst_ops = plan.workload.burst_ops.min(PROBES_PER_BURST_MAX);
             situations::add_slow_partition(&mut plan);

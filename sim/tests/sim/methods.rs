@@ -20,9 +20,10 @@ struct Api {
 const HANDLE: Api = Api {
     preset: Preset::Applications,
     folder: "server/store/src",
-    types: &["Store", "Lease", "Lock", "Watch", "Scan"],
+    types: &["Store", "Lease", "Lock", "Watch", "RevisionWatch", "Scan", "Mirror", "Task"],
     exceptions: &[
         ("Store::builder", "it starts a node on tokio, with real files and sockets"),
+        ("Store::connect", "the program runs only in members; the tests of `sim/store` have remote clients"),
         ("Store::stop", "it runs the shutdown of a real process; the simulator stops nodes through `Node`"),
         ("Store::api_urls", "a simulated process has no listeners"),
         ("Store::metrics", "the exporter belongs to a real process; the workload reads the same page at `/metrics`"),

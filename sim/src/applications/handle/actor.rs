@@ -31,6 +31,8 @@ pub(super) struct Process {
     pub(super) node: Node<SimPlatform>,
     /// The revision up to which the process's long-lived watch has reported.
     pub(super) followed: AtomicU64,
+    /// The same for its long-lived mirror.
+    pub(super) mirrored: AtomicU64,
     records: Arc<Records>,
     reporter: Reporter,
 }
@@ -59,7 +61,7 @@ pub(super) struct Call {
 
 impl Process {
     pub(super) fn new(node: &Node<SimPlatform>, records: Arc<Records>, reporter: Reporter) -> Self {
-        Self { node: node.clone(), followed: AtomicU64::new(0), records, reporter }
+        Self { node: node.clone(), followed: AtomicU64::new(0), mirrored: AtomicU64::new(0), records, reporter }
     }
 }
 
@@ -194,7 +196,7 @@ impl Actor {
         }
     }
 
-    fn check_transience(&self, call: &Call, error: &Error) {
+    pub(super) fn check_transience(&self, call: &Call, error: &Error) {
         if !is_unavailable(error) {
             self.ensure(TRANSIENT, !error.is_transient(), || format!("{call} calls this error transient: {error}"));
         } else if !error.is_transient() {

@@ -1,4 +1,4 @@
-//! The activity `cluster`: status, readiness, members and leadership.
+//! The activity `cluster`: status, readiness, cluster time, members and leadership.
 //!
 //! Here the application adds, promotes and removes only a node that does not exist: only the simulator's operator knows
 //! which nodes the cluster can spare. The activity [`members`](super::members) makes changes that succeed.
@@ -8,6 +8,7 @@ use quorate_sim::platform::SimRuntime;
 use quorate_store::{Error, MemberError, NewMember, NodeId, Reason};
 
 use super::actor::{Actor, require};
+use super::data::OTHER_KEY;
 use crate::applications::goals;
 
 const STATUS: &str = "the handle reports its own node, and a leader that was elected";
@@ -15,12 +16,16 @@ const READY: &str = "Store::ready returns when the node is a member and has caug
 const STOPPED: &str = "Store::stopped completes only when the node stops";
 const MEMBERS: &str = "the handle changes no membership for a node that does not exist";
 const TRANSFERS: &str = "Store::transfer_leadership returns a node that was elected";
+const TIME: &str = "Store::cluster_time lies between the times of the writes before and after it";
 
 const ABSENT: &str = "absent";
 
 pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
     await_ready(actor).await;
     check_status(actor);
+    if actor.chance(300) {
+        drop(read_time(actor).await);
+    }
     // A run without faults requires that the leader is stable.
     if actor.is_final || !actor.has_faults_ahead() || actor.records().plan.maintenance().is_some() {
         return Ok(());
@@ -69,6 +74,8 @@ fn check_status(actor: &Actor) {
     actor.count("calls of Store::name");
     let name = actor.store.name();
     actor.ensure(STATUS, name == node.name(), || format!("the handle of {} is named {name}", node.name()));
+    actor.count("calls of Store::is_remote");
+    actor.ensure(STATUS, !actor.store.is_remote(), || format!("the handle of {name} claims to be remote"));
     actor.count("calls of Store::health");
     let is_same = actor.store.health() == node.health();
     actor.ensure(STATUS, is_same, || format!("the handle of {name} reports another health than its node"));
@@ -81,6 +88,21 @@ fn check_status(actor: &Actor) {
         let was_elected = log.cluster.leaders.range(..=term).any(|(_, (id, _))| *id == leader.0);
         require(was_elected, || format!("it names node {leader}, which has led in no term up to {term}"))
     });
+}
+
+async fn read_time(actor: &Actor) -> Result<(), Error> {
+    let mut call = actor.begin("calls of Store::cluster_time", "");
+    let time = actor.succeed(&mut call, actor.store.cluster_time()).await?;
+    let revision = actor.put(&OTHER_KEY.into()).await?.cast_signed();
+    actor.defer(&call, TIME, move |call, timeline, _| {
+        let before = &call.steps(timeline)[0];
+        require(time >= before.context.time, || format!("it returns {time:?} after {:?}", before.context.time))?;
+        // The time that no write has recorded is lost with its leader.
+        let write = timeline.steps.iter().find(|step| step.state.mvcc.revision >= revision);
+        let earlier = write.filter(|write| write.term == before.term && write.context.time < time);
+        earlier.map_or(Ok(()), |write| Err(format!("it returns {time:?} before {:?}", write.context.time)))
+    });
+    Ok(())
 }
 
 async fn transfer_leadership(actor: &Actor) {

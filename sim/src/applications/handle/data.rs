@@ -8,6 +8,8 @@ use super::actor::Actor;
 
 /// The prefix of the keys that all activities share.
 pub(super) const DATA: &str = "data/";
+/// A key outside that prefix.
+pub(super) const OTHER_KEY: &str = "other";
 /// Few, so that they are deleted and created again. Some are prefixes of others, or at the edge of a prefix's range.
 const KEYS: [&[u8]; 8] =
     [b"data/a", b"data/a/1", b"data/b", b"data/a/\xff", b"data/a0", b"data/", b"data/a/2", b"data/\xff\xff"];

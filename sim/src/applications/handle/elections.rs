@@ -13,12 +13,14 @@ use quorate_store::{Entry, Error};
 use super::actor::{Actor, Call, require};
 use super::data::{compare_entry, entry_text, key_value, quoted};
 use super::locks::{self, Held, holder};
+use super::shared_leases::{self, Method};
 use super::writes::{Reported, only_if, put};
 
 const PUBLISHED: &str = "the winner of an election publishes its value";
 const ELECTED: &str = "Store::elected returns a winner from the time of its call";
 const OBSERVED: &str = "an observer of the handle reports the winners and their values in order";
 const CATCHES_UP: &str = "an observer of the handle reports the current winner soon";
+const FOREIGN: &str = "a campaign fails with the name of an older key that is no candidate";
 
 const NAME: &str = "election";
 
@@ -34,7 +36,10 @@ pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
     if !actor.is_final && actor.chance(200) {
         return read_winner(actor).await;
     }
-    let held = campaign(actor).await?;
+    if !actor.is_final && actor.chance(80) {
+        return campaign_behind_foreign_key(actor).await;
+    }
+    let Some(held) = campaign(actor).await? else { return Ok(()) };
     if actor.is_final || actor.chance(500) {
         proclaim_and_observe(actor, &held).await?;
     } else {
@@ -53,12 +58,20 @@ pub(super) async fn follow(actor: Actor) {
     while observer.next().await.is_ok() {}
 }
 
-async fn campaign(actor: &Actor) -> Result<Held, Error> {
+/// `None` if the winner has lost at once.
+async fn campaign(actor: &Actor) -> Result<Option<Held>, Error> {
     // Not unique: a candidate that queues again writes its value again.
     let value = format!("{} in campaign {}", actor.store.name(), actor.records().serial());
-    let call = actor.begin("calls of Store::campaign", quoted(&value));
-    let request = actor.store.campaign(NAME, &value, locks::draw_ttl(actor));
-    let held = locks::acquire(actor, call.clone(), &NAME.into(), request).await?;
+    let name = NAME.into();
+    let (call, held) = if !actor.is_final && actor.chance(250) {
+        let held = shared_leases::acquire_held(actor, &name, Method::Campaign { value: &value }).await?;
+        let Some(held) = held else { return Ok(None) };
+        (actor.begin("calls of Lease::campaign", quoted(&value)), held)
+    } else {
+        let call = actor.begin("calls of Store::campaign", quoted(&value));
+        let request = actor.store.campaign(NAME, &value, locks::draw_ttl(actor));
+        (call.clone(), locks::acquire(actor, call, &name, request).await?)
+    };
     let key = held.key.clone();
     let token = held.lock.token().cast_signed();
     actor.defer(&call, PUBLISHED, move |_, timeline, _| {
@@ -67,7 +80,22 @@ async fn campaign(actor: &Actor) -> Result<Held, Error> {
             format!("it wrote {}", entry_text(entry))
         })
     });
-    Ok(held)
+    Ok(Some(held))
+}
+
+async fn campaign_behind_foreign_key(actor: &Actor) -> Result<(), Error> {
+    let name = format!("private-{}", actor.records().serial());
+    let key = format!("{name}/{}", actor.one_of(&["b", "x", "b/c"]));
+    actor.put(&key.as_str().into()).await?;
+    let mut call = actor.begin("calls of Store::campaign", &name);
+    let what = call.to_string();
+    let request = actor.store.campaign(&name, "candidate", locks::draw_ttl(actor));
+    match actor.must(FOREIGN, what, actor.complete(&mut call, request)).await {
+        Ok(_) => actor.ensure(FOREIGN, false, || format!("{call} wins")),
+        Err(Error::Rejected(why)) => actor.ensure(FOREIGN, why.contains(&key), || format!("{call} fails with: {why}")),
+        Err(error) => actor.require_unavailable(&call, &error),
+    }
+    Ok(())
 }
 
 /// Returns the new value.

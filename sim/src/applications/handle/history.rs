@@ -40,6 +40,10 @@ pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
 
 /// Sets a quota that a few writes reach, and removes it again.
 pub(super) async fn quota_round(actor: &Actor) -> Result<(), Error> {
+    // It writes the quota back as it has read it, so it must precede a removal of the quota.
+    if actor.chance(400) {
+        drop(set_txn_limits(actor).await);
+    }
     if set_quota(actor, 1 + actor.below(2_000)).await.is_ok() {
         for _ in 0..3 {
             if let Err(Error::QuotaExceeded) = actor.put(&actor.key()).await {
@@ -92,6 +96,20 @@ async fn set_quota(actor: &Actor, bytes: u64) -> Result<(), Error> {
     actor.expect(&call, SETTINGS, move |state| {
         let quota_bytes = state.settings.limits().quota_bytes;
         require(quota_bytes == bytes, || format!("it succeeds, but the quota is {quota_bytes} B"))
+    });
+    Ok(())
+}
+
+/// No transaction of the application reaches these limits.
+async fn set_txn_limits(actor: &Actor) -> Result<(), Error> {
+    let rows = 100_000 + actor.below(1_000);
+    let bytes = (128 << 20) + actor.below(1_000);
+    let mut call = actor.begin("calls of Store::set_txn_limits", format_args!("{rows} rows, {bytes} B"));
+    actor.succeed(&mut call, actor.store.set_txn_limits(rows, bytes)).await?;
+    actor.expect(&call, SETTINGS, move |state| {
+        let limits = state.settings.limits();
+        let is_set = limits.txn_rows_max == rows && limits.txn_bytes_max == bytes;
+        require(is_set, || format!("it succeeds, but the store has {limits:?}"))
     });
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The activity `keys`: reads and writes of single keys and prefixes, JSON values, and the limits of a key.
+//! The activity `keys`: reads and writes of keys, prefixes and ranges, JSON values, and the limits of a key.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +8,7 @@ use quorate_store::{Error, Json};
 
 use super::actor::Actor;
 use super::data::{DATA, quoted};
+use super::ranges;
 use super::writes::{Reported, only, put};
 use crate::applications::goals;
 
@@ -19,7 +20,7 @@ type Document = (String, usize);
 pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
     for _ in 0..=actor.below(6) {
         let key = actor.key();
-        match actor.below(24) {
+        match actor.below(28) {
             0..7 => _ = actor.put(&key).await?,
             7..9 => _ = actor.delete(&key).await?,
             9 => _ = actor.delete_prefix(&actor.prefix()).await?,
@@ -30,7 +31,8 @@ pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
             19..21 => write_and_read_json(actor, &key).await?,
             21 => write_unserializable(actor, &key).await,
             22 => cancel_write(actor, &key).await,
-            _ => write_at_key_limit(actor).await?,
+            23 => write_at_key_limit(actor).await?,
+            _ => ranges::read(actor).await?,
         }
     }
     Ok(())

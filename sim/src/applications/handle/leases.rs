@@ -14,6 +14,7 @@ use quorate_store::{Error, Lease, LeaseId, Op};
 
 use super::actor::{Actor, Call, require, time_text};
 use super::data::quoted;
+use super::lease_ids;
 use super::transactions::{self, Part};
 use super::writes::{Reported, only, put};
 use crate::applications::goals;
@@ -30,13 +31,13 @@ const REVOKED_ON_DROP: &str = "a dropped lease is revoked";
 /// Longer than any run, so that only a revocation ends the lease.
 pub(super) const ENDLESS_TTL: Duration = Duration::from_secs(3_600);
 const HOLD_POLL_INTERVAL: Duration = Duration::from_millis(25);
-const RETRY_DELAY: Duration = Duration::from_millis(200);
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// A lease, with what the rules need to know of its grant.
-struct Granted {
-    lease: Lease,
-    call: Call,
-    requested: Moment,
+pub(super) struct Granted {
+    pub(super) lease: Lease,
+    pub(super) call: Call,
+    pub(super) requested: Moment,
 }
 
 pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
@@ -46,7 +47,10 @@ pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
     if actor.chance(200) {
         return drop_lease(actor).await;
     }
-    let granted = grant(actor, Duration::from_millis(actor.one_of(&[0, 1, 1_000, 1_000, 1_001, 2_000]))).await?;
+    if actor.chance(450) {
+        return lease_ids::round(actor).await;
+    }
+    let granted = grant(actor, draw_ttl(actor)).await?;
     let id = granted.lease.id();
     let writes = async {
         for _ in 0..actor.below(3) {
@@ -66,6 +70,15 @@ pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
         reuse_id(actor, id).await?;
     }
     Ok(())
+}
+
+pub(super) fn draw_ttl(actor: &Actor) -> Duration {
+    Duration::from_millis(actor.one_of(&[0, 1, 1_000, 1_000, 1_001, 2_000]))
+}
+
+/// The TTL that is granted for a requested one.
+pub(super) fn rounded(ttl: Duration) -> Duration {
+    Duration::from_secs(ttl.as_millis().div_ceil(1_000).max(1) as u64)
 }
 
 /// Has a lease whenever its node is cut off, which the short rounds seldom do.
@@ -97,9 +110,10 @@ pub(super) async fn revoke_as_other(actor: &Actor, id: LeaseId) -> bool {
     actor.process.node.write(KvCommand::LeaseRevoke { id: id.0 }.encode()).await.is_ok()
 }
 
-/// Writes a key through [`Lease::put`], or in a transaction.
+/// Writes a key through [`Lease::put`], or by the id of the lease.
+#[expect(deprecated, reason = "released programs call it")]
 pub(super) async fn put_with_lease(actor: &Actor, lease: &Lease, key: &ByteString) -> Result<(), Error> {
-    if actor.chance(300) {
+    if actor.chance(800) {
         return put_with_id(actor, lease.id(), key).await;
     }
     let value = actor.value();
@@ -109,34 +123,43 @@ pub(super) async fn put_with_lease(actor: &Actor, lease: &Lease, key: &ByteStrin
     actor.write(call, txn, lease.put(&**key, &value), Reported::revision).await.map(drop)
 }
 
-async fn put_with_id(actor: &Actor, id: LeaseId, key: &ByteString) -> Result<(), Error> {
+pub(super) async fn put_with_id(actor: &Actor, id: LeaseId, key: &ByteString) -> Result<(), Error> {
     let value = actor.value();
     let text = format!("put {} = {} with lease {id}", quoted(&**key), quoted(&value));
+    if actor.chance(600) {
+        let call = actor.begin("calls of Store::put_with_lease", text);
+        let request = actor.store.put_with_lease(&**key, &value, id);
+        return actor.write(call, only(put(key, &value, id.0)), request, Reported::revision).await.map(drop);
+    }
     let put = Part { model: put(key, &value, id.0), handle: Op::put_with_lease(&**key, value, id), text };
     transactions::apply(actor, Vec::new(), vec![put], Vec::new()).await.map(drop)
 }
 
-async fn grant(actor: &Actor, ttl: Duration) -> Result<Granted, Error> {
+pub(super) async fn grant(actor: &Actor, ttl: Duration) -> Result<Granted, Error> {
     let requested = Moment::now();
     let mut call = actor.begin("calls of Store::lease", format_args!("{} ms", ttl.as_millis()));
     let lease = actor.succeed(&mut call, actor.store.lease(ttl)).await?;
     actor.count("calls of Lease::id");
     let id = lease.id();
     actor.count("calls of Lease::ttl");
-    let reported = lease.ttl();
-    let ttl_s = ttl.as_millis().div_ceil(1_000).max(1) as u64;
-    actor.ensure(GRANTED, reported == Duration::from_secs(ttl_s), || {
-        format!("{call} returns a lease with a TTL of {} ms", reported.as_millis())
-    });
-    actor.expect(&call, GRANTED, move |state| {
-        let exists = state.leases.get(id.0).is_some_and(|lease| lease.ttl_s.unsigned_abs() == ttl_s);
-        require(exists, || format!("the store has no lease {id} with a TTL of {ttl_s} s"))
-    });
+    check_grant(actor, &call, ttl, id, lease.ttl());
     Ok(Granted { lease, call, requested })
 }
 
+/// A call that asked for `ttl` has returned this id and this TTL.
+pub(super) fn check_grant(actor: &Actor, call: &Call, ttl: Duration, id: LeaseId, reported: Duration) {
+    let ttl_s = rounded(ttl).as_secs();
+    actor.ensure(GRANTED, reported == rounded(ttl), || {
+        format!("{call} returns a lease with a TTL of {} ms", reported.as_millis())
+    });
+    actor.expect(call, GRANTED, move |state| {
+        let exists = state.leases.get(id.0).is_some_and(|lease| lease.ttl_s.unsigned_abs() == ttl_s);
+        require(exists, || format!("the store has no lease {id} with a TTL of {ttl_s} s"))
+    });
+}
+
 /// Holds a lease for this long. Returns `false` if it is lost before.
-async fn hold(actor: &Actor, granted: &Granted, duration: Duration) -> bool {
+pub(super) async fn hold(actor: &Actor, granted: &Granted, duration: Duration) -> bool {
     let Granted { lease, call, requested } = granted;
     let trusted_ns = Arc::new(AtomicU64::new(0));
     if !actor.has_clock_steps() {

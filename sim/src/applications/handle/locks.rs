@@ -16,19 +16,22 @@ use quorate_store::{Error, Lock};
 use super::actor::{Actor, Call, require};
 use super::data::{entry_text, quoted};
 use super::leases::{self, ENDLESS_TTL};
+use super::shared_leases::{self, Method};
 use super::transactions::{self, Condition, Part, equals, put_new_value};
 use crate::applications::goals;
 
 const EXCLUSIVE: &str = "the handle grants a lock only to the first in its queue";
-const ACQUIRED: &str = "a waiter of the handle gets a lock that is released";
-const TRY_LOCK: &str = "Store::try_lock takes a lock if and only if it is free";
+pub(super) const ACQUIRED: &str = "a waiter of the handle gets a lock that is released";
+const TRY_LOCK: &str = "a try_lock of the handle takes a lock if and only if it is free";
 const LOST_IF_DELETED: &str = "Lock::lost completes after the lock's key is deleted";
 const NOT_LOST_EARLY: &str = "Lock::lost completes only after the lock's key is deleted or its lease is lost";
 const FENCED: &str = "a lock fences no write after its key is deleted";
 const NAMES: &str = "the handle rejects the name of a lock that is empty or too long";
 
-/// One name is a prefix of the other, and the locks are independent.
-const NAMES_IN_USE: [&str; 3] = ["lock", "lock", "lock-2"];
+/// One name is a prefix of the others, and the locks are independent.
+const NAMES_IN_USE: [&str; 5] = ["lock", "lock", "lock", "lock-2", "lock/a"];
+/// Keys without a lease below the first name. They are no entries, although some look like one.
+const FOREIGN_KEYS: [&str; 5] = ["lock/", "lock/0", "lock/a/0", "lock/a/b/c", "lock/x"];
 /// The longest name that the manual allows.
 const NAME_BYTES_MAX: usize = 4_078;
 
@@ -37,7 +40,8 @@ pub(super) struct Held {
     pub(super) lock: Lock,
     pub(super) key: ByteString,
     name: ByteString,
-    /// When the call that acquired it began.
+    has_shared_lease: bool,
+    /// When its lease was requested, or earlier.
     requested: Moment,
 }
 
@@ -47,6 +51,9 @@ pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
         // Only here is it certain that no fault makes the holder lose its lease.
         return lock(actor, &name, Duration::from_secs(2)).await?.lose(actor, Loss::KeyDeleted).await;
     }
+    if actor.chance(200) {
+        actor.put(&actor.one_of(&FOREIGN_KEYS).into()).await?;
+    }
     let ttl = draw_ttl(actor);
     let held = match actor.below(20) {
         0 => return use_invalid_name(actor).await,
@@ -54,6 +61,7 @@ pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
         3..7 => try_lock(actor, &name, ttl).await?,
         7..9 => actor.store.timeout(actor.duration(500), lock(actor, &name, ttl)).await.transpose()?,
         9 => Some(lock(actor, &"n".repeat(NAME_BYTES_MAX).into(), ttl).await?),
+        10..13 => shared_leases::acquire_held(actor, &name, actor.one_of(&[Method::Lock, Method::TryLock])).await?,
         _ => Some(lock(actor, &name, ttl).await?),
     };
     let Some(held) = held else { return Ok(()) };
@@ -70,10 +78,37 @@ pub(super) fn draw_ttl(actor: &Actor) -> Duration {
     Duration::from_secs(1 + (LATENCIES_PER_TTL * latency).as_secs() + actor.below(2))
 }
 
-/// The holder: the entry that was created first.
+/// The holder: the entry that was created first. An entry has a lease, and its key ends in a hexadecimal number.
 pub(super) fn holder<'a>(keys: &'a Keys, name: &ByteString) -> Option<&'a KeyValue> {
     let queue = queue_range(name);
-    keys.range::<ByteString, _>(queue.bounds()).map(|(_, entry)| entry).min_by_key(|entry| entry.create_revision)
+    let is_entry = |it: &&KeyValue| it.lease != 0 && it.key[queue.key.len()..].iter().all(u8::is_ascii_hexdigit);
+    let entries = keys.range::<ByteString, _>(queue.bounds()).map(|(_, entry)| entry).filter(is_entry);
+    entries.min_by_key(|entry| entry.create_revision)
+}
+
+/// A call has returned this lock, whose key may be known. Since the queue is ordered by creation, the rule also shows
+/// that tokens increase and waiters keep their order.
+pub(super) fn require_first(actor: &Actor, call: &Call, name: &ByteString, lock: &Lock, key: Option<ByteString>) {
+    actor.count("calls of Lock::token");
+    let token = lock.token().cast_signed();
+    actor.count("calls of Lock::lease");
+    let id = lock.lease().id();
+    let name = name.clone();
+    actor.expect(call, EXCLUSIVE, move |state| {
+        let first = holder(state.mvcc.keys(), &name);
+        let own = first.filter(|it| it.create_revision == token && it.lease == id.0);
+        require(own.is_some_and(|own| key.as_ref().is_none_or(|key| own.key == *key)), || {
+            format!("it gets token {token} with lease {id}, but the holder is {}", entry_text(first))
+        })
+    });
+}
+
+/// A call that does not wait has returned no lock.
+pub(super) fn require_taken(actor: &Actor, call: &Call, name: &ByteString) {
+    let name = name.clone();
+    actor.expect(call, TRY_LOCK, move |state| {
+        require(holder(state.mvcc.keys(), &name).is_some(), || "it returns None, but the lock is free".to_owned())
+    });
 }
 
 /// Awaits a call that waits for a lock through all faults.
@@ -108,10 +143,7 @@ async fn try_lock(actor: &Actor, name: &ByteString, ttl: Duration) -> Result<Opt
         }
     })?;
     if lock.is_none() {
-        let name = name.clone();
-        actor.expect(&call, TRY_LOCK, move |state| {
-            require(holder(state.mvcc.keys(), &name).is_some(), || "it returns None, but the lock is free".to_owned())
-        });
+        require_taken(actor, &call, name);
     }
     Ok(lock.map(|lock| Held::new(actor, &call, name, lock, requested)))
 }
@@ -145,21 +177,14 @@ enum Loss {
 }
 
 impl Held {
-    /// Since the queue is ordered by creation, the rule also shows that tokens increase and waiters keep their order.
     fn new(actor: &Actor, call: &Call, name: &ByteString, lock: Lock, requested: Moment) -> Self {
-        actor.count("calls of Lock::token");
-        let token = lock.token();
-        actor.count("calls of Lock::lease");
         let key = entry_key(name, lock.lease().id().0);
-        let own = key.clone();
-        let queue = name.clone();
-        actor.expect(call, EXCLUSIVE, move |state| {
-            let first = holder(state.mvcc.keys(), &queue);
-            require(first.is_some_and(|first| first.key == own && first.create_revision == token.cast_signed()), || {
-                format!("it gets {} with token {token}, but the holder is {}", quoted(&*own), entry_text(first))
-            })
-        });
-        Self { lock, key, name: name.clone(), requested }
+        require_first(actor, call, name, &lock, Some(key.clone()));
+        Self { lock, key, name: name.clone(), has_shared_lease: false, requested }
+    }
+
+    pub(super) fn with_shared_lease(lock: Lock, name: &ByteString, key: ByteString, requested: Moment) -> Self {
+        Self { lock, key, name: name.clone(), has_shared_lease: true, requested }
     }
 
     pub(super) fn condition(&self, actor: &Actor) -> Condition {
@@ -190,6 +215,7 @@ impl Held {
     /// Releases the lock, drops it, or lets somebody else take it away.
     pub(super) async fn leave(self, actor: &Actor) -> Result<(), Error> {
         match actor.below(10) {
+            0..3 if self.has_shared_lease => shared_leases::unlock(actor, &self.name, self.lock).await,
             0..3 => {
                 let call = actor.begin("calls of Lock::unlock", quoted(&*self.key));
                 let id = self.lock.lease().id();
@@ -205,7 +231,7 @@ impl Held {
     /// Returns whether the lock was held.
     async fn write_fenced(&self, actor: &Actor) -> Result<bool, Error> {
         let write = put_new_value(actor, &actor.key());
-        transactions::apply(actor, vec![self.condition(actor)], vec![write], Vec::new()).await
+        Ok(transactions::apply(actor, vec![self.condition(actor)], vec![write], Vec::new()).await?.succeeded)
     }
 
     async fn lose(self, actor: &Actor, loss: Loss) -> Result<(), Error> {

@@ -1,4 +1,4 @@
-//! The preset `applications`: a program that uses `Store`, `Lease`, `Lock` and `Watch`, with a rule for each promise
+//! The preset `applications`: a program that uses `Store` and the types that it returns, with a rule for each promise
 //! in their documentation.
 //!
 //! Every process has one [`Actor`] for each enabled activity, except [`members`]. An actor performs rounds during the
@@ -19,14 +19,20 @@ mod history;
 mod instance;
 mod keys;
 mod leader_tasks;
+mod lease_ids;
 mod leases;
 mod locks;
 mod members;
+mod mirrors;
+mod ranges;
 mod reads;
 mod records;
+mod revisions;
 mod scans;
+mod shared_leases;
 mod timers;
 mod transactions;
+mod updates;
 mod watches;
 mod writes;
 
@@ -67,6 +73,9 @@ const CLUSTER: ActivitySpec = ActivitySpec { name: "cluster", per_mille: 400 };
 const LEADER_TASKS: ActivitySpec = ActivitySpec { name: "leader-tasks", per_mille: 500 };
 const TIMERS: ActivitySpec = ActivitySpec { name: "timers", per_mille: 200 };
 const MEMBERS: ActivitySpec = ActivitySpec { name: "members", per_mille: 250 };
+const UPDATES: ActivitySpec = ActivitySpec { name: "updates", per_mille: 400 };
+const MIRRORS: ActivitySpec = ActivitySpec { name: "mirrors", per_mille: 250 };
+const SHARED_LEASES: ActivitySpec = ActivitySpec { name: "shared-leases", per_mille: 150 };
 
 pub(crate) const SPEC: ProgramSpec = ProgramSpec {
     activities: &[
@@ -83,6 +92,9 @@ pub(crate) const SPEC: ProgramSpec = ProgramSpec {
         LEADER_TASKS,
         TIMERS,
         MEMBERS,
+        UPDATES,
+        MIRRORS,
+        SHARED_LEASES,
     ],
     create: |plan, activities| Arc::new(Application::new(plan, activities)),
     state_bytes: |activities| if activities.has(&SCANS) { scans::STATE_BYTES } else { 0 },
@@ -94,8 +106,8 @@ type Round = for<'a> fn(&'a Actor) -> BoxFuture<'a, Result<(), Error>>;
 
 /// The round of each activity, and how many of them all nodes together perform in ten bursts.
 const ROUNDS: &[(ActivitySpec, u64, Round)] = &[
-    (KEYS, 16, |actor| keys::round(actor).boxed()),
-    (TRANSACTIONS, 15, |actor| transactions::round(actor).boxed()),
+    (KEYS, 13, |actor| keys::round(actor).boxed()),
+    (TRANSACTIONS, 13, |actor| transactions::round(actor).boxed()),
     (SCANS, 3, |actor| scans::round(actor).boxed()),
     (WATCHES, 8, |actor| watches::round(actor).boxed()),
     (LEASES, 6, |actor| leases::round(actor).boxed()),
@@ -106,6 +118,8 @@ const ROUNDS: &[(ActivitySpec, u64, Round)] = &[
     (CLUSTER, 10, |actor| cluster::round(actor).boxed()),
     (LEADER_TASKS, 0, |actor| leader_tasks::round(actor).boxed()),
     (TIMERS, 5, |actor| timers::round(actor).boxed()),
+    (UPDATES, 10, |actor| updates::round(actor).boxed()),
+    (MIRRORS, 6, |actor| mirrors::round(actor).boxed()),
 ];
 
 /// What an activity does for as long as its process runs.
@@ -117,6 +131,8 @@ const BACKGROUND: &[(ActivitySpec, Background)] = &[
     (ELECTIONS, |actor| elections::follow(actor).boxed()),
     (LEADER_TASKS, |actor| leader_tasks::lead(actor).boxed()),
     (CLUSTER, |actor| cluster::await_stop(actor).boxed()),
+    (MIRRORS, |actor| mirrors::follow(actor).boxed()),
+    (SHARED_LEASES, |actor| shared_leases::contend(actor).boxed()),
 ];
 
 /// How long the actors may take after the recovery.

@@ -63,11 +63,7 @@ impl Actor {
     pub(super) async fn list(&self, prefix: &ByteString) -> Result<Listing, Error> {
         let (store, is_stale) = self.reader();
         let mut call = self.begin("calls of Store::list", quoted(&**prefix)).stale_if(is_stale);
-        let listing = self.complete(&mut call, store.list(&**prefix)).await.inspect_err(|error| match error {
-            // Compaction has overtaken a later page.
-            Error::Compacted { oldest } => self.check_compacted(&call, 0, *oldest),
-            _ => self.require_unavailable(&call, error),
-        })?;
+        let listing = self.complete_listing(&mut call, store.list(&**prefix)).await?;
         let revision = listing.revision;
         let entries: Vec<KeyValue> = listing.entries.iter().map(key_value).collect();
         let range = KeyRange::prefix(prefix.clone());
@@ -76,6 +72,19 @@ impl Actor {
             compare_entries(&entries, keys_at(timeline.last(), revision, &range))
         });
         Ok(listing)
+    }
+
+    /// Like [`succeed`](Self::succeed), for a call that reads several pages.
+    pub(super) async fn complete_listing<T>(
+        &self,
+        call: &mut Call,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        self.complete(call, request).await.inspect_err(|error| match error {
+            // Compaction has overtaken a later page.
+            Error::Compacted { oldest } => self.check_compacted(call, 0, *oldest),
+            _ => self.require_unavailable(call, error),
+        })
     }
 
     /// A call that needed `revision` has failed with [`Error::Compacted`].

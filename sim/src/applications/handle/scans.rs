@@ -18,7 +18,7 @@ pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
     let keys: Vec<ByteString> = (0..count).map(|number| format!("{PREFIX}{number:03}").into()).collect();
     for chunk in keys.chunks(TXN_OPS_MAX) {
         let puts = chunk.iter().map(|key| put_new_value(actor, key)).collect();
-        transactions::apply(actor, Vec::new(), puts, Vec::new()).await?;
+        _ = transactions::apply(actor, Vec::new(), puts, Vec::new()).await?;
     }
     let scanned = scan(actor, &keys).await;
     actor.delete_prefix(&PREFIX.into()).await?;

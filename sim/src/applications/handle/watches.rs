@@ -7,17 +7,20 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use model::api::kv::KeyValue;
 use model::api::{ByteString, KeyRange};
+use model::state::State;
 use model::state::mvcc::Mvcc;
 use quorate::inside::lock;
 use quorate_store::{Error, Event, Watch};
 
 use super::actor::{Actor, Call, any_step, require};
-use super::data::{DATA, entry_text, key_value, quoted};
+use super::data::{DATA, OTHER_KEY, compare_entry, entry_text, key_value, quoted};
+use super::revisions;
 use crate::applications::goals;
 
 const NO_GAPS: &str = "a watch of the handle reports the changes in order, with none missing and none twice";
-const CATCHES_UP: &str = "a watch of the handle reports a change soon";
+pub(super) const CATCHES_UP: &str = "a watch of the handle reports a change soon";
 const ENDS: &str = "a watch of the handle ends only after compaction or with its node, and then stays ended";
+const OUTLASTS: &str = "the watch of an unchanged key outlasts a compaction";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_DELAY: Duration = Duration::from_millis(300);
@@ -36,19 +39,30 @@ struct Watcher<'a> {
     actor: &'a Actor,
     watch: Watch,
     call: Call,
+    range: KeyRange,
     changes: Arc<Mutex<Vec<Change>>>,
     /// The watch has reported everything before this revision, as far as the process knows.
     position: u64,
 }
 
 pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
+    match actor.below(10) {
+        0..3 => revisions::round(actor).await,
+        3 => watch_old_key(actor).await,
+        _ => watch_events(actor).await,
+    }
+}
+
+async fn watch_events(actor: &Actor) -> Result<(), Error> {
     let key = actor.key();
     let range = if actor.chance(400) {
         KeyRange::key(key.clone())
     } else {
         KeyRange::prefix(&key[..actor.one_of(&[DATA.len(), key.len()])])
     };
-    let mut watcher = if actor.chance(500) {
+    let mut watcher = if range.is_single_key() && actor.chance(400) {
+        Watcher::with_entry(actor, &key).await?
+    } else if actor.chance(500) {
         Watcher::from_now(actor, range.clone()).await?
     } else {
         // It may also begin in the future.
@@ -84,6 +98,33 @@ pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
     Ok(())
 }
 
+/// Watches a key from its last change, which is older than the history.
+async fn watch_old_key(actor: &Actor) -> Result<(), Error> {
+    let key: ByteString = format!("old-{}", actor.store.name()).into();
+    let written_at = actor.put(&key).await?;
+    actor.put(&OTHER_KEY.into()).await?;
+    actor.compact(actor.put(&OTHER_KEY.into()).await?).await?;
+    let mut watcher = Watcher::after(actor, KeyRange::key(key.clone()), written_at);
+    // The watch begins at its first poll: before the next change, or after it.
+    if actor.chance(500) {
+        actor.store.timeout(actor.duration(200), watcher.next()).await.transpose()?;
+    }
+    watcher.read_up_to(actor.put(&key).await?).await
+}
+
+/// A watch that has reported everything before `position` has ended.
+pub(super) fn judge_end(actor: &Actor, call: &Call, position: u64, error: &Error) {
+    let mut call = call.clone();
+    call.end();
+    tracing::info!(target: "application", "{call} ends: {error}");
+    actor.check_transience(&call, error);
+    match error {
+        Error::Compacted { oldest } => actor.check_compacted(&call, position, *oldest),
+        _ => actor.require_unavailable(&call, error),
+    }
+    actor.ensure(ENDS, !error.is_transient(), || format!("{call} ends with a transient error: {error}"));
+}
+
 /// Lists the keys and watches them from there on, as a cache does.
 pub(super) async fn follow(actor: Actor) {
     loop {
@@ -107,13 +148,38 @@ impl<'a> Watcher<'a> {
         let request =
             async { if range.is_single_key() { store.watch(key).await } else { store.watch_prefix(key).await } };
         let watch = actor.succeed(&mut call, request).await?;
+        Ok(Self::during(actor, call, range, watch, |_| Ok(())))
+    }
+
+    async fn with_entry(actor: &'a Actor, key: &ByteString) -> Result<Self, Error> {
+        let (store, is_stale) = actor.reader();
+        let mut call = actor.begin("calls of Store::get_and_watch", quoted(&**key)).stale_if(is_stale);
+        let (entry, watch) = actor.succeed(&mut call, store.get_and_watch(&**key)).await?;
+        let entry = entry.as_ref().map(key_value);
+        let key = key.clone();
+        let range = KeyRange::key(key.clone());
+        let has_entry = move |state: &State| compare_entry(entry.as_ref(), state.mvcc.keys().get(&key));
+        Ok(Self::during(actor, call, range, watch, has_entry))
+    }
+
+    /// A watch that begins at a state from the time of its call, which must satisfy `begins_at`.
+    fn during(
+        actor: &'a Actor,
+        call: Call,
+        range: KeyRange,
+        watch: Watch,
+        begins_at: impl Fn(&State) -> Result<(), String> + Send + 'static,
+    ) -> Self {
         let changes: Arc<Mutex<Vec<Change>>> = Arc::default();
         let reported = changes.clone();
+        let keys = range.clone();
         actor.defer(&call, NO_GAPS, move |call, timeline, _| {
-            let history = &timeline.last().mvcc;
-            any_step(call.steps(timeline), |step| check(&lock(&reported), history, &range, step.state.mvcc.revision))
+            any_step(call.steps(timeline), |step| {
+                begins_at(&step.state)?;
+                check(&lock(&reported), &timeline.last().mvcc, &keys, step.state.mvcc.revision)
+            })
         });
-        Ok(Self { actor, watch, call, changes, position: 0 })
+        Self { actor, watch, call, range, changes, position: 0 }
     }
 
     fn after(actor: &'a Actor, range: KeyRange, revision: u64) -> Self {
@@ -126,10 +192,11 @@ impl<'a> Watcher<'a> {
         let call = actor.begin(counter, format_args!("{}, {revision}", quoted(key)));
         let changes: Arc<Mutex<Vec<Change>>> = Arc::default();
         let reported = changes.clone();
+        let keys = range.clone();
         actor.defer(&call, NO_GAPS, move |_, timeline, _| {
-            check(&lock(&reported), &timeline.last().mvcc, &range, revision.cast_signed())
+            check(&lock(&reported), &timeline.last().mvcc, &keys, revision.cast_signed())
         });
-        Self { actor, watch, call, changes, position: revision }
+        Self { actor, watch, call, range, changes, position: revision }
     }
 
     /// Reads the events up to one of this revision. Some waits are cancelled, which must lose nothing.
@@ -161,13 +228,19 @@ impl<'a> Watcher<'a> {
 
     async fn judge_end(&mut self, error: Error) -> Error {
         let actor = self.actor;
-        let mut call = self.call.clone();
-        drop(actor.complete::<()>(&mut call, std::future::ready(Err(error.clone()))).await);
-        match error {
-            Error::Compacted { oldest } => actor.check_compacted(&call, self.position, oldest),
-            _ => actor.require_unavailable(&call, &error),
+        let call = &self.call;
+        let position = self.position;
+        judge_end(actor, call, position, &error);
+        if let Error::Compacted { oldest } = error
+            && self.range.is_single_key()
+        {
+            let key = self.range.key.clone();
+            actor.defer(call, OUTLASTS, move |_, timeline, _| {
+                let entry = timeline.last().mvcc.keys_at(oldest.cast_signed()).get(&key);
+                let has_changed = entry.is_none_or(|entry| entry.mod_revision.unsigned_abs() > position);
+                require(has_changed, || format!("it ends, but revision {oldest} has {}", entry_text(entry)))
+            });
         }
-        actor.ensure(ENDS, !error.is_transient(), || format!("{call} ends with a transient error: {error}"));
         let has_ended = self.watch.next().await.is_none() && self.watch.next_event().await.is_err();
         actor.ensure(ENDS, has_ended, || format!("{call} continues after its error: {error}"));
         error

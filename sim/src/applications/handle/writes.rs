@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use model::api::kv::{Compare, Delete, KeyValue, KvRequest, KvResponse, Put, Txn, TxnOp};
+use model::api::kv::{Compare, Delete, KeyValue, KvRequest, KvResponse, Put, Range, Txn, TxnOp};
 use model::api::{ByteString, KeyRange, Rejection, Request, Response};
 use model::state::auth::Caller;
 use model::timeline::{Step, Timeline};
 use quorate_check::history::Violation;
 use quorate_check::revision_order::{EXACTLY_ONCE, NOT_APPLIED_INVISIBLE};
-use quorate_store::{Error, TxnResult};
+use quorate_store::{Error, RangeResult, TxnResult};
 
 use super::actor::{Actor, Call, any_step, is_unavailable, require};
-use super::data::{UNIQUE_MARK, compare_entry, entry_text, key_value, quoted};
+use super::data::{UNIQUE_MARK, compare_entries, compare_entry, entry_text, key_value, quoted};
+use super::ranges::compare_range;
 use crate::applications::goals;
 
 const ATOMIC: &str = "a write of the handle takes effect atomically during its call, and returns its result";
@@ -24,6 +25,8 @@ pub(super) struct Reported {
     pub(super) revision: Option<u64>,
     pub(super) deleted: Option<u64>,
     pub(super) entries: Vec<Option<KeyValue>>,
+    pub(super) ranges: Vec<RangeResult>,
+    pub(super) previous: Vec<KeyValue>,
 }
 
 impl Reported {
@@ -41,6 +44,8 @@ impl Reported {
             revision: Some(result.revision),
             deleted: Some(result.deleted),
             entries: result.entries.iter().map(|entry| entry.as_ref().map(key_value)).collect(),
+            ranges: result.ranges.clone(),
+            previous: result.previous.iter().map(key_value).collect(),
         }
     }
 }
@@ -55,18 +60,28 @@ impl Actor {
         report: impl FnOnce(&T) -> Reported,
     ) -> Result<T, Error> {
         let result = self.complete(&mut call, request).await;
-        match &result {
+        self.judge_write(&call, txn, &result, report);
+        result
+    }
+
+    pub(super) fn judge_write<T>(
+        &self,
+        call: &Call,
+        txn: Txn,
+        result: &Result<T, Error>,
+        report: impl FnOnce(&T) -> Reported,
+    ) {
+        match result {
             Ok(response) => {
                 let reported = report(response);
-                self.defer(&call, ATOMIC, move |call, timeline, _| {
+                self.defer(call, ATOMIC, move |call, timeline, _| {
                     let last_revision = call.last_state(timeline).mvcc.revision;
                     any_step(call.steps(timeline), |step| check_result(&txn, &reported, step, timeline, last_revision))
                 });
             }
             Err(Error::Unknown(_) | Error::Internal(_)) => self.count(goals::WRITES_UNKNOWN),
-            Err(error) => self.check_failure(&call, txn, error),
+            Err(error) => self.check_failure(call, txn, error),
         }
-        result
     }
 
     pub(super) async fn put(&self, key: &ByteString) -> Result<u64, Error> {
@@ -87,14 +102,18 @@ impl Actor {
         self.write(call, txn, self.store.delete_prefix(&**prefix), Reported::deleted).await
     }
 
-    fn check_failure(&self, call: &Call, txn: Txn, error: &Error) {
+    /// A call that has failed with `error` must have written none of these unique values.
+    pub(super) fn require_not_applied(&self, call: &Call, values: Vec<ByteString>, error: &Error) {
         self.count(goals::WRITES_NOT_APPLIED);
-        let values = unique_values(&txn);
         let text = error.to_string();
         self.defer(call, NOT_APPLIED_INVISIBLE, move |_, timeline, _| {
             let applied = written(timeline).find(|entry| values.contains(&entry.value));
             require(applied.is_none(), || format!("it fails with \"{text}\", but has written {}", entry_text(applied)))
         });
+    }
+
+    fn check_failure(&self, call: &Call, txn: Txn, error: &Error) {
+        self.require_not_applied(call, unique_values(&txn), error);
         if is_unavailable(error) {
             return;
         }
@@ -107,6 +126,7 @@ impl Actor {
                     (_, Ok(_)) => false,
                     (_, Err(Rejection::LeaseNotFound)) => matches!(error, Error::LeaseExpired),
                     (_, Err(Rejection::NoSpace)) => matches!(error, Error::QuotaExceeded),
+                    (_, Err(Rejection::Compacted)) => matches!(error, Error::Compacted { .. }),
                     (_, Err(_)) => matches!(error, Error::Rejected(_)),
                 };
                 require(is_justified, || format!("it fails with \"{error}\", for which there is no cause"))
@@ -157,10 +177,17 @@ fn check_result(
     };
     let mut deleted = 0;
     let mut entries = Vec::new();
-    for response in &responses {
-        match response {
-            KvResponse::Range(range) => entries.push(range.kvs.first()),
-            KvResponse::Delete { deleted: count, .. } => deleted += count.unsigned_abs(),
+    let mut ranges = Vec::new();
+    let mut previous = Vec::new();
+    for (op, response) in if succeeded { &txn.success } else { &txn.failure }.iter().zip(&responses) {
+        match (op, response) {
+            (TxnOp::Range(range), KvResponse::Range(read)) if is_get(range) => entries.push(read.kvs.first()),
+            (TxnOp::Range(range), KvResponse::Range(read)) => ranges.push((range, read)),
+            (_, KvResponse::Put { prev_kv, .. }) => previous.extend(prev_kv),
+            (_, KvResponse::Delete { deleted: count, prev_kvs, .. }) => {
+                deleted += count.unsigned_abs();
+                previous.extend(prev_kvs);
+            }
             _ => {}
         }
     }
@@ -169,6 +196,11 @@ fn check_result(
     compare("the number of deleted keys", reported.deleted, deleted)?;
     compare("the number of its reads", Some(reported.entries.len()), entries.len())?;
     reported.entries.iter().zip(entries).try_for_each(|(read, stored)| compare_entry(read.as_ref(), stored))?;
+    compare("the number of its ranges", Some(reported.ranges.len()), ranges.len())?;
+    for (read, (range, stored)) in reported.ranges.iter().zip(ranges) {
+        compare_range(read, range, stored, revision)?;
+    }
+    compare_entries(&reported.previous, previous.into_iter())?;
     let Some(changes) = next.mvcc.revisions_from(step.state.mvcc.revision + 1).next() else { return Ok(()) };
     let logged = timeline.last().mvcc.revisions_from(changes.number).next().filter(|it| it.number <= last_revision);
     require(logged.is_some_and(|logged| logged.events == changes.events), || {
@@ -176,7 +208,15 @@ fn check_result(
     })
 }
 
-fn compare<T: PartialEq + std::fmt::Display>(what: &str, reported: Option<T>, expected: T) -> Result<(), String> {
+fn is_get(range: &Range) -> bool {
+    range.range.is_single_key()
+}
+
+pub(super) fn compare<T: PartialEq + std::fmt::Display>(
+    what: &str,
+    reported: Option<T>,
+    expected: T,
+) -> Result<(), String> {
     let wrong = reported.filter(|reported| *reported != expected);
     wrong.map_or(Ok(()), |reported| Err(format!("it reports {reported} as {what}, instead of {expected}")))
 }
@@ -187,6 +227,6 @@ fn unique_values(txn: &Txn) -> Vec<ByteString> {
 }
 
 /// Every entry that a write of the run has created.
-fn written(timeline: &Timeline) -> impl Iterator<Item = &KeyValue> {
+pub(super) fn written(timeline: &Timeline) -> impl Iterator<Item = &KeyValue> {
     timeline.last().mvcc.revisions_from(0).flat_map(|revision| &revision.events).filter_map(|event| event.kv.as_ref())
 }
