@@ -2,6 +2,7 @@
 //! it, and the timeline page.
 
 use std::fmt::Write as _;
+use std::time::{Duration, Instant};
 
 use crate::plan::RunPlan;
 use crate::rewind::{Moment, decided, rewind_plan};
@@ -56,20 +57,52 @@ pub fn explain_plan<S: Subject>(
 /// Like [`explain_plan`], for a subject that depends on its plan. Each smaller plan then runs as it does in a replay.
 pub fn explain_plan_with<S: Subject>(
     subject_of: impl Fn(&RunPlan) -> S + Sync,
-    (plan, name): (&RunPlan, &str),
+    plan: (&RunPlan, &str),
     effort: Effort,
     commands: &[(&str, String)],
     found: impl FnMut(u64, &RunPlan),
 ) -> Option<Explanation> {
-    let check = |plan: &RunPlan| failure_of(&run_plan(&subject_of(plan), plan, 0));
-    let shrunk = shrink_plan(plan, effort.runs, effort.jobs, check, found)?;
+    explain_plan_within(subject_of, plan, effort, TimeLimits::NONE, commands, found)
+}
+
+/// How long after the start of an explanation each of its steps begins no further run, in real time.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TimeLimits {
+    pub(crate) shrinking: Duration,
+    pub(crate) rewinding: Duration,
+}
+
+impl TimeLimits {
+    const NONE: Self = Self { shrinking: Duration::MAX, rewinding: Duration::MAX };
+}
+
+/// Like [`explain_plan_with`]. How far it shrinks the plan may depend on the speed of the computer.
+#[allow(clippy::disallowed_methods, reason = "the real clock is read between runs, and no run depends on it")]
+pub(crate) fn explain_plan_within<S: Subject>(
+    subject_of: impl Fn(&RunPlan) -> S + Sync,
+    (plan, name): (&RunPlan, &str),
+    effort: Effort,
+    limits: TimeLimits,
+    commands: &[(&str, String)],
+    found: impl FnMut(u64, &RunPlan),
+) -> Option<Explanation> {
+    let started = Instant::now();
+    let check_within = |limit: Duration, plan: &RunPlan| {
+        if started.elapsed() < limit { failure_of(&run_plan(&subject_of(plan), plan, 0)) } else { None }
+    };
+    let shrunk = shrink_plan(plan, effort.runs, effort.jobs, |plan| check_within(limits.shrinking, plan), found)?;
     let (mut report, recorded) = record_plan(&subject_of(&shrunk.plan), &shrunk.plan);
     report.file = Some(format!("{name}, shrunk"));
     let by_ms = failure_of(&report).and_then(|Failure { by_ms, .. }| by_ms).unwrap_or(shrunk.plan.heal_ms);
-    let moments = match effort.futures {
+    let check = |plan: &RunPlan| check_within(limits.rewinding, plan);
+    let mut moments = match effort.futures {
         0 => vec![],
         futures => rewind_plan(&shrunk.plan, (&shrunk.class, by_ms), (MOMENTS, futures), effort.jobs, check),
     };
+    if started.elapsed() >= limits.rewinding {
+        // The futures that were not run have been counted as passing.
+        moments.clear();
+    }
     // Before the first fault only the timing differs: no event explains that.
     let first_ms = shrunk.plan.faults.iter().map(|fault| fault.at_ms).min().unwrap_or(0);
     let between =

@@ -177,6 +177,8 @@ mod liveness;
 #[cfg(madsim)]
 pub mod log;
 #[cfg(madsim)]
+mod misuse;
+#[cfg(madsim)]
 mod monitor;
 #[cfg(madsim)]
 mod nemesis;

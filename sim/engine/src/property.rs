@@ -118,3 +118,12 @@ pub const APPLICATION_INVARIANT: &str = "the application keeps its invariants";
 
 /// What an application in `quorate-store-sim` requires of itself once the faults have healed.
 pub const APPLICATION_RECOVERS: &str = "the application recovers";
+
+/// Simulated time passes only while all tasks wait.
+pub const APPLICATION_WAITS: &str = "the application has no busy loop";
+
+/// All machines of a run share one thread.
+pub const APPLICATION_YIELDS: &str = "the application does not block its thread";
+
+/// The simulator replaces tokio's scheduler and clock.
+pub const APPLICATION_NEEDS_NO_TOKIO: &str = "the application spawns and waits through the store";

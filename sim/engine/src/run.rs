@@ -19,13 +19,15 @@ use crate::identities::Identities;
 use crate::monitor::{MonitorStats, RunMonitor, VersionedMachine};
 use crate::nemesis::Nemesis;
 use crate::plan::RunPlan;
-use crate::platform::{DiskCounters, NetCounters, SimRuntime, Snapshot, global_now, meter, run as in_simulation};
+use crate::platform::{
+    DiskCounters, NetCounters, SimRuntime, Snapshot, global_now, meter, run as in_simulation, run_watched,
+};
 use crate::process::ProcessHandle;
 use crate::property::NO_PANIC;
 use crate::scenario::{self, Step};
 use crate::subject::{Formatters, OpStatus, Subject};
 use crate::trace::{Recorded, Trace};
-use crate::{degradation, guarantees, liveness, log, operator};
+use crate::{degradation, guarantees, liveness, log, misuse, operator};
 
 #[doc(hidden)]
 #[deprecated]
@@ -175,7 +177,8 @@ fn run_into<S: Subject>(subject: &S, plan: &RunPlan, steps: Vec<Step>, trace: &T
     let observers = (monitor.clone(), trace.clone());
     let caught = catch_unwind(AssertUnwindSafe(move || {
         let disks = subject.initial_disks();
-        in_simulation(seed, move || async move {
+        let needs_watchdog = subject.needs_watchdog();
+        let main = move || async move {
             let _lines = observers.1.is_recording().then(|| log::record(&observers.1));
             let disks = disks.unwrap_or_else(|violation| {
                 observers.0.report(violation);
@@ -185,13 +188,15 @@ fn run_into<S: Subject>(subject: &S, plan: &RunPlan, steps: Vec<Step>, trace: &T
             let mut report = execute(subject, run, &steps, &disks, identities, observers).await;
             report.stats.reached.extend(thread.probes_hit().into_iter().map(|probe| (probe, 1)));
             report
-        })
+        };
+        if needs_watchdog { run_watched(seed, main) } else { in_simulation(seed, main) }
     }));
     caught.unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default();
         // A violation that preceded the panic is its cause.
         let (violation, violated_ns) = monitor.violation().unzip();
+        let violation = violation.or_else(|| panic.downcast_ref().map(|misuse| misuse::violation(misuse, plan)));
         let violation = violation.or_else(|| Some(Violation::new(NO_PANIC, text, vec![])));
         let stats = Stats::default();
         let hash = trace.hash();
@@ -293,6 +298,7 @@ async fn execute<S: Subject>(
         if let Some(program) = cluster.program.take() {
             let nodes = processes.into_iter().filter_map(|(machine, live)| Some((machine, live()?.node)));
             program.finish(nodes.collect(), monitor.reporter()).await;
+            cluster.kill_remote_clients();
         }
         cluster.check_self_repair().await;
         archived = cluster.await_archive().await;

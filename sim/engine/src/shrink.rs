@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 use quorate_check::history::{Operation, Violation};
 
 use crate::SplitMix;
-use crate::plan::{Core, Degradation, NodeSetup, RunPlan, Workload};
+use crate::plan::{Clock, Core, Degradation, NodeSetup, RunPlan, Workload};
 use crate::property::{LIVENESS, NO_PANIC, NO_SPONTANEOUS_STOP};
 use crate::run::RunReport;
 
@@ -238,7 +238,7 @@ fn degradations(plan: &RunPlan) -> Vec<RunPlan> {
     simpler.map(|degradation| RunPlan { degradation, ..plan.clone() }).collect()
 }
 
-/// Setups with all settings at their defaults, or one of them.
+/// Setups with all settings at their defaults, or one of them; and exact clocks for the remote clients.
 fn setups(plan: &RunPlan) -> Vec<RunPlan> {
     let usual = NodeSetup::default();
     let changes: [fn(&mut NodeSetup, &NodeSetup); 27] = [
@@ -275,7 +275,8 @@ fn setups(plan: &RunPlan) -> Vec<RunPlan> {
         change(&mut plan.setup, &usual);
         plan
     });
-    changed.collect()
+    let remote_clients = vec![Clock::default(); plan.remote_clients.len()];
+    changed.chain([RunPlan { remote_clients, ..plan.clone() }]).collect()
 }
 
 /// Workloads with as little as possible of everything except clients and operations.

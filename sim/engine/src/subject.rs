@@ -232,6 +232,12 @@ pub trait Subject: Clone + Send + Sync + 'static {
         None
     }
 
+    /// Whether a run fails if a task spins, blocks its thread or calls tokio.
+    #[doc(hidden)]
+    fn needs_watchdog(&self) -> bool {
+        false
+    }
+
     /// The content of the disks before the first start, from node 1. Called once for each run, outside of its
     /// simulation.
     ///

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftLogReader, ServerState, storage::RaftLogStorage};
+use quorate::inside::Platform;
 use quorate::inside::raft::types::vote_from;
 use quorate::{Node, NodeConfig, StartError, StopError};
 use quorate_check::history::Violation;
@@ -41,6 +42,7 @@ pub(super) struct NodeBoot {
     pub(super) monitor: RunMonitor,
     pub(super) trace: Trace,
     pub(super) program: Option<Arc<dyn HostedProgram>>,
+    pub(super) has_remote_clients: bool,
     pub(super) launcher: Option<Arc<dyn Launcher>>,
     /// Whether this start may replace the store by the cluster's existing data.
     pub(super) is_first_launch: bool,
@@ -55,6 +57,7 @@ impl NodeBoot {
         let is_forced = config.force_new_cluster;
         let log_bytes_max = config.compaction.log_bytes_max;
         let knows_others = !config.join.is_empty() || !config.initial_cluster.members.is_empty();
+        let net = platform.net().clone();
         let node = match self.start(platform, config, machine).await {
             Ok(node) => node,
             Err(StartError::Consensus(why @ StopError::Machine { .. })) => return self.panicked(&why),
@@ -102,6 +105,9 @@ impl NodeBoot {
         let observers = (self.fault_model.clone(), monitor.clone());
         drop(self.machine.spawn(watch_metrics((number, self.incarnation), node.clone(), log_bytes_max, observers)));
         if let Some(program) = &self.program {
+            if self.has_remote_clients {
+                program.serve_remote_clients(&node, net);
+            }
             program.start(&node, monitor.reporter());
         }
         let Err(error) = node.stopped().await else { return };

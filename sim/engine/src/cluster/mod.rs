@@ -10,6 +10,7 @@ mod failed_log;
 mod foreign_machines;
 mod log_length;
 mod operators;
+mod remote_clients;
 mod self_repair;
 mod upgrades;
 
@@ -127,6 +128,8 @@ pub struct SimCluster {
     pub world: World,
     /// In order: node 1 first.
     pub members: Vec<SimMember>,
+    /// The machines of the remote clients, in order.
+    pub(crate) remote_clients: Vec<Machine>,
     /// Which data may be corrupted, and which was.
     pub fault_model: FaultModel,
     /// Woken when a member or its disk needs attention.
@@ -229,12 +232,14 @@ impl SimCluster {
             }
         });
         let members = members.collect();
+        let remote_clients = remote_clients::add_machines(plan, &world);
         for spare in plan.nodes + 1..=plan.machines() {
             fault_model.retire(spare);
         }
         Self {
             world,
             members,
+            remote_clients,
             fault_model,
             wake,
             operator_api: Arc::new(|_, _, _| None),
@@ -408,6 +413,7 @@ impl SimCluster {
             monitor: self.monitor.clone(),
             trace: self.world.trace().clone(),
             program: self.program.clone(),
+            has_remote_clients: !self.remote_clients.is_empty(),
             launcher: self.launcher.clone(),
             is_first_launch,
         };
@@ -614,6 +620,7 @@ impl SimCluster {
         for machine in &self.foreign_machines {
             machine.kill();
         }
+        self.kill_remote_clients();
         SimRuntime::sleep(Duration::from_millis(2)).await;
     }
 

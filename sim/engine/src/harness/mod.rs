@@ -20,7 +20,8 @@
 //!
 //! # What a failure looks like
 //!
-//! [`check`] panics with the violated property, the conflicting operations, the shrunk plan, the events that led to the
+//! [`check`] prints the seed and the violation at once, and then shrinks the plan for up to a minute.
+//! It panics with the violated property, the conflicting operations, the shrunk plan, the events that led to the
 //! violation, the time at which it became inevitable, and how to replay it: `SIM_SEED=17 cargo test that_test` runs one
 //! seed and prints the end of its trace. Two files are left beside the test binary, in `target/…/sim/`: the shrunk
 //! plan, which you can edit and run with `SIM_PLAN=…`, and a page that shows its run: leaders, messages, applied
@@ -36,23 +37,25 @@
 //! addresses, your own threads. An `apply` that uses those may replay differently. The bug is still found when two
 //! replicas of one run differ.
 
+// For `quorate-store-sim`: it may change in any release.
+#[doc(hidden)]
+pub mod failure;
 mod subject;
 mod typed;
 
 use std::fmt::Debug;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
-use std::{env, fs, io};
 
 use bytes::Bytes;
 use quorate_core::{Context, StateMachine, StateRef};
 
+#[doc(hidden)]
+pub use failure::profile_flag;
 pub use subject::TrialSubject;
 pub use typed::{Typed, TypedTrial};
 
 use crate::SplitMix;
 use crate::cost::Costs;
-use crate::explain::{Effort, Explanation, explain_plan};
 use crate::plan::RunPlan;
 use crate::run::{RunReportOf, run_plan};
 use crate::subject::Subject;
@@ -61,11 +64,6 @@ use crate::subject::Subject;
 #[deprecated]
 #[allow(deprecated)]
 pub use crate::compat::harness::*;
-
-/// The budget for explaining a failure: a few seconds.
-const EFFORT: Effort = Effort { runs: 200, futures: 8, jobs: 2 };
-/// The number of final events that a replay prints.
-const TAIL: usize = 200;
 
 /// A client operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,18 +135,14 @@ pub fn check<T: Trial>(trial: T, seeds: Range<u64>) {
 /// # Panics
 /// As [`check`].
 pub fn check_subject<S: Subject>(subject: &S, seeds: Range<u64>) {
-    if let Some((plan, with)) = plan_from_env() {
-        return replay(subject, &plan, &with);
+    if let Some((plan, with)) = failure::plan_from_env(RunPlan::draw) {
+        return failure::replay(subject, &plan, &with);
     }
     let mut acknowledged = 0;
     for seed in seeds.clone() {
         let report = run_plan(subject, &RunPlan::draw(seed), 0);
         if report.violation.is_some() {
-            panic!(
-                "{}{}",
-                report.describe(&command(&format!("SIM_SEED={seed}"))),
-                shrink_and_explain(subject, &report.plan)
-            );
+            failure::fail(subject, &report, &format!("SIM_SEED={seed}"));
         }
         acknowledged += report.stats.acknowledged;
     }
@@ -159,89 +153,4 @@ pub fn check_subject<S: Subject>(subject: &S, seeds: Range<u64>) {
 pub fn find_violation<T: Trial>(trial: T, seeds: Range<u64>) -> Option<RunReportOf<TrialSubject<T>>> {
     let subject = TrialSubject::new(trial);
     seeds.map(|seed| run_plan(&subject, &RunPlan::draw(seed), 0)).find(|report| report.violation.is_some())
-}
-
-/// The plan that the environment names, and the `NAME=value` that names it.
-fn plan_from_env() -> Option<(RunPlan, String)> {
-    let (name, target) = ["SIM_PLAN", "SIM_SEED"].into_iter().find_map(|name| Some((name, env::var(name).ok()?)))?;
-    let plan = RunPlan::load(&target).unwrap_or_else(|error| panic!("{name}: {error}"));
-    Some((plan, format!("{name}={target}")))
-}
-
-fn replay<S: Subject>(subject: &S, plan: &RunPlan, with: &str) {
-    let report = run_plan(subject, plan, TAIL);
-    println!("{plan}{}\n{}", report.tail.join("\n"), report.stats);
-    assert!(report.violation.is_none(), "{}", report.describe(&command(with)));
-}
-
-/// `SIM_SEED=7 cargo test bank::keeps_its_total`: libtest names threads by their tests.
-fn command(with: &str) -> String {
-    let thread = std::thread::current();
-    let test = thread.name().filter(|name| *name != "main").unwrap_or_default();
-    let profile = env::current_exe().ok().and_then(|binary| profile_flag(&binary)).unwrap_or_default();
-    format!("{with} cargo test {profile}{test}")
-}
-
-/// The flag that selects the Cargo profile of a test binary, with a trailing space; `None` for any other path.
-#[doc(hidden)]
-pub fn profile_flag(binary: &Path) -> Option<String> {
-    let deps = binary.parent().filter(|dir| dir.ends_with("deps"))?;
-    Some(match deps.parent()?.file_name()?.to_str()? {
-        "debug" => String::new(),
-        "release" => "--release ".to_owned(),
-        profile => format!("--profile {profile} "),
-    })
-}
-
-/// Shrinks and explains a failing plan. Saves the plan and its timeline in files named after the test.
-fn shrink_and_explain<S: Subject>(subject: &S, plan: &RunPlan) -> String {
-    let file = plan_file().map_err(|error| error.to_string());
-    let again = file.as_ref().map(|file| command(&format!("SIM_PLAN={}", file.display())));
-    let commands: Vec<_> = again.iter().map(|again| ("run it again", again.clone())).collect();
-    let Some(Explanation { plan, text, page }) =
-        explain_plan(subject, (plan, &format!("seed {}", plan.seed)), EFFORT, &commands, |_, _| ())
-    else {
-        return "\nrun again, the same plan violates nothing: the failure depends on something that the simulator \
-                does not control"
-            .to_owned();
-    };
-    let saved = file.clone().and_then(|file| {
-        let view = file.with_extension("html");
-        plan.save(&file, text.lines().next().unwrap_or_default()).map_err(|error| error.to_string())?;
-        fs::write(&view, page).map_err(|error| format!("{}: {error}", view.display()))?;
-        Ok(format!("run it again:        {}\nsee it in a browser: {}", again.unwrap_or_default(), view.display()))
-    });
-    let saved = saved.unwrap_or_else(|error| {
-        format!(
-            "the plan could not be written to a file ({error}): save the text below as failing.plan, \
-             and set SIM_PLAN to its path"
-        )
-    });
-    format!("\nA smaller run with the same violation:\n\n{text}\n{saved}\n\n{plan}")
-}
-
-/// The file for a failing plan, named after the test.
-fn plan_file() -> io::Result<PathBuf> {
-    // `target/debug/deps/jobs-0123456789abcdef`
-    let binary = env::current_exe()?;
-    let profile_dir = binary.ancestors().nth(2).unwrap_or(Path::new("."));
-    // Cargo puts a binary that is called `sim` at the same path.
-    let dir = profile_dir.join(if profile_dir.join("sim").is_file() { "sim-failures" } else { "sim" });
-    fs::create_dir_all(&dir)?;
-    let test = std::thread::current().name().unwrap_or("test").replace("::", "-");
-    Ok(dir.join(format!("{test}.plan")))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_profile_follows_from_the_path_of_a_test_binary() {
-        let flag = |path: &str| profile_flag(Path::new(path));
-        assert_eq!(flag("target/debug/deps/bank-1f").as_deref(), Some(""));
-        assert_eq!(flag("/t/aarch64-apple-darwin/release/deps/bank-1f").as_deref(), Some("--release "));
-        assert_eq!(flag("target/dist/deps/bank-1f").as_deref(), Some("--profile dist "));
-        assert_eq!(flag("/home/deps/target/dist/sim"), None);
-    }
 }

@@ -279,7 +279,8 @@ impl RunMonitor {
 
     pub(crate) fn reporter(&self) -> Reporter {
         let monitor = self.clone();
-        Reporter::new(move |violation| monitor.report(violation))
+        let counter = self.clone();
+        Reporter::new(move |violation| monitor.report(violation), move |what| counter.reached(what))
     }
 
     /// What was applied so far.

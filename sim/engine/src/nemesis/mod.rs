@@ -3,6 +3,7 @@
 mod core;
 mod disk;
 mod mistake;
+mod remote_client;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -65,6 +66,9 @@ enum FaultEnd {
     CheckRejection(DueRejection),
     /// These foreign machines are switched off.
     SwitchOff(Vec<usize>),
+    /// The remote client with this index starts again.
+    BootClient(usize),
+    ResumeClient(usize),
 }
 
 /// Injects the faults of a plan.
@@ -98,7 +102,7 @@ impl<'a> Nemesis<'a> {
         nemesis
     }
 
-    /// Starts all nodes, except those that are down from the start.
+    /// Starts the remote clients and all nodes, except those that are down from the start.
     pub fn boot(&self, cluster: &mut SimCluster) {
         let down = self
             .schedule
@@ -107,6 +111,9 @@ impl<'a> Nemesis<'a> {
         let down: BTreeSet<usize> = down.flatten().copied().collect();
         for index in (0..cluster.members.len()).filter(|index| !down.contains(index)) {
             cluster.boot(index);
+        }
+        for index in 0..cluster.remote_clients.len() {
+            cluster.boot_remote_client(index);
         }
     }
 
@@ -229,6 +236,7 @@ impl<'a> Nemesis<'a> {
             FaultSpec::Disk(kind) => self.inject_disk(cluster, kind, fault.for_ms),
             FaultSpec::Member(kind) => inject_member(cluster, *kind, fault.for_ms),
             FaultSpec::Mistake(mistake) => self.inject_mistake(cluster, *mistake),
+            FaultSpec::RemoteClient(client, kind) => remote_client::inject(cluster, *client, *kind),
             FaultSpec::Clog(node) => Some(self.clog(cluster, *node)),
             FaultSpec::SlowCommand => {
                 self.delay_apply(cluster, fault.for_ms);
@@ -301,6 +309,8 @@ impl<'a> Nemesis<'a> {
             FaultEnd::StopTimeout(index, incarnation) => cluster.on_stop_timeout(index, incarnation),
             FaultEnd::Rejoin => cluster.poll_removals(global_now()),
             FaultEnd::Resume(index) => cluster.members[index].machine.resume(),
+            FaultEnd::BootClient(index) => cluster.boot_remote_client(index),
+            FaultEnd::ResumeClient(index) => cluster.remote_clients[index].resume(),
             FaultEnd::Crash { index, power, for_ms } => {
                 let ending = crash(cluster, vec![index], power);
                 self.schedule_in(for_ms, ending);
@@ -475,6 +485,7 @@ fn inject(cluster: &mut SimCluster, fault: &TimedFault) -> Option<FaultEnd> {
         // These are handled elsewhere.
         FaultSpec::Disk(_) | FaultSpec::Clog(_) | FaultSpec::LateBytes(..) | FaultSpec::SlowCommand => None,
         FaultSpec::Member(_) | FaultSpec::Mistake(_) | FaultSpec::DelayedResponses(_) => None,
+        FaultSpec::RemoteClient(..) => None,
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 
-use super::{DiskFault, FaultSpec, Mistake, NodeSetup, PlanError, RunPlan, TimedFault, Workload};
+use super::{Clock, DiskFault, FaultSpec, Mistake, NodeSetup, PlanError, RunPlan, TimedFault, Workload};
 use crate::platform::{DRIFT_PPM_MAX, OperationKind};
 
 /// A run with more operations would take too long.
@@ -38,6 +38,9 @@ impl RunPlan {
         within("nodes", self.nodes, 1..=9)?;
         within("spares", self.spares, 0..=4)?;
         within("heal_ms", self.heal_ms, 1..=3_600_000)?;
+        for (number, clock) in self.remote_clients.iter().enumerate() {
+            clock.check(&format!("remote_clients[{number}]"))?;
+        }
         self.setup.check(self.nodes)?;
         self.workload.check()?;
         self.core.check(self.nodes).map_err(|what| field_error("core", what))?;
@@ -97,8 +100,7 @@ impl NodeSetup {
             return Err(field_error("setup.clocks", format_args!("{} clocks for {nodes} nodes", self.clocks.len())));
         }
         for (number, clock) in self.clocks.iter().enumerate() {
-            within(&format!("setup.clocks[{number}].offset_ms"), clock.offset_ms, 0..=1_000_000_000)?;
-            drift(&format!("setup.clocks[{number}].drift_ppm"), clock.drift_ppm)?;
+            clock.check(&format!("setup.clocks[{number}]"))?;
         }
         let lists = [
             ("copy_on_write", &self.copy_on_write),
@@ -111,6 +113,13 @@ impl NodeSetup {
             }
         }
         Ok(())
+    }
+}
+
+impl Clock {
+    fn check(&self, field: &str) -> Result<(), PlanError> {
+        within(&format!("{field}.offset_ms"), self.offset_ms, 0..=1_000_000_000)?;
+        drift(&format!("{field}.drift_ppm"), self.drift_ppm)
     }
 }
 
@@ -181,6 +190,7 @@ impl TimedFault {
             FaultSpec::ClockStep(_, ms) => within(field, *ms, 0..=10_000_000),
             FaultSpec::ClockDrift(_, ppm) => drift(field, *ppm),
             FaultSpec::Disk(fault) => fault.check(field),
+            FaultSpec::RemoteClient(client, _) => within(field, *client, 1..=plan.remote_clients.len() as u64),
             FaultSpec::OtherFuture(number) => within(field, *number, 0..=1_000),
             _ => Ok(()),
         }
@@ -210,7 +220,7 @@ impl DiskFault {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::{Clock, Place, Rot, Victim};
+    use crate::plan::{Place, Rot, Victim};
     use crate::platform::{CRASH_POINTS, FileClass};
 
     type PlanEdit = fn(&mut RunPlan);

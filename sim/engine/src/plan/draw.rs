@@ -187,7 +187,7 @@ pub(super) fn add_quiet_period(rng: &mut SplitMix, faults: &mut Vec<TimedFault>,
 }
 
 impl NodeSetup {
-    fn draw(rng: &mut SplitMix) -> Self {
+    pub(super) fn draw(rng: &mut SplitMix) -> Self {
         let often = rng.chance(600);
         Self {
             snapshot_every_entries: if often { rng.between(3, 40) } else { rng.between(200, 2_000) },
@@ -283,6 +283,11 @@ fn draw_faults(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u64]) 
         at_ms += rng.between(1, 2 * every_ms);
     }
     faults
+}
+
+/// Draws from all classes of `draw_faults`, with equal weights.
+pub(super) fn draw_any_kind(rng: &mut SplitMix, nodes: u32) -> FaultSpec {
+    draw_kind(rng, &[1; CLASSES as usize], nodes)
 }
 
 fn draw_kind(rng: &mut SplitMix, weights: &[u64], nodes: u32) -> FaultSpec {

@@ -9,6 +9,7 @@
 //! exhaustive and do not grow. That includes [`Workload`], which is part of [`Subject`](crate::subject::Subject)'s
 //! signatures: a subject gets any newer client setting from the plan when it is created.
 
+mod application;
 mod bandwidth;
 mod check;
 mod choice;
@@ -26,6 +27,7 @@ mod incident;
 mod maintenance;
 mod member;
 mod mistake;
+mod remote_client;
 mod self_repair;
 mod short_log;
 mod slow_command;
@@ -37,6 +39,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+// For `quorate-store-sim`: it may change in any release.
+#[doc(hidden)]
+pub use application::ApplicationProfile;
 pub use clock::Clock;
 pub use core::{Core, PermanentFault};
 pub use degradation::{Condition, Degradation, LeaderLoss, Role};
@@ -45,6 +50,8 @@ pub use maintenance::Maintenance;
 pub use member::MemberFault;
 pub(crate) use mistake::{BLANK_DISK_DELAY_MS, DISPLACED_WITHIN_MS};
 pub use mistake::{FOUND_WITHIN_MS, Mistake};
+pub use remote_client::ClientFault;
+pub(crate) use remote_client::remote_client_name;
 pub use text::PlanError;
 
 #[doc(hidden)]
@@ -64,6 +71,9 @@ pub struct RunPlan {
     /// The number of spare machines. They take part only if an operator adds them.
     #[serde(default, skip_serializing_if = "is_none")]
     pub spares: u32,
+    /// The clock of each remote client of an application, from `c1`. [`RunPlan::draw`] adds no remote clients.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remote_clients: Vec<Clock>,
     /// When the faults end and everything heals, in milliseconds.
     pub heal_ms: u64,
     /// Node 1 applies some commands twice: a planted bug, to check that the simulator finds it. Never drawn.
@@ -326,6 +336,8 @@ pub enum FaultSpec {
     /// The node's responses on its existing connections are held back, and arrive when the fault ends. Its own requests
     /// are not delayed.
     DelayedResponses(Victim),
+    /// A fault of this remote client, from 1. Only drawn for applications.
+    RemoteClient(u32, ClientFault),
 }
 
 impl FaultSpec {
@@ -364,11 +376,12 @@ impl FaultSpec {
             Self::Disk(fault) => fault.class(),
             Self::Member(fault) => fault.class(),
             Self::Mistake(mistake) => mistake.class(),
+            Self::RemoteClient(_, fault) => fault.class(),
             Self::OtherFuture(_) => "other future",
         }
     }
 
-    /// The affected nodes; empty if all are affected.
+    /// The affected nodes; empty if all are affected, or only a remote client.
     pub fn victims(&self) -> Vec<Victim> {
         match self {
             Self::Partition(nodes) | Self::PowerLossMajority(nodes) => {
@@ -381,7 +394,9 @@ impl FaultSpec {
             | Self::HalfOpen(a, b)
             | Self::ConnectHang(a, b)
             | Self::LateBytes(a, b) => vec![Victim::Node(*a), Victim::Node(*b)],
-            Self::Clog(node) | Self::SlowLink(node, _) => vec![Victim::Node(*node)],
+            Self::Clog(node) | Self::SlowLink(node, _) | Self::RemoteClient(_, ClientFault::Link(node)) => {
+                vec![Victim::Node(*node)]
+            }
             Self::Kill(victim)
             | Self::PowerLoss(victim)
             | Self::Pause(victim)
@@ -399,6 +414,7 @@ impl FaultSpec {
             | Self::PowerLossAll
             | Self::KillAll
             | Self::SlowCommand
+            | Self::RemoteClient(..)
             | Self::OtherFuture(_) => vec![],
         }
     }
@@ -460,6 +476,7 @@ impl RunPlan {
             seed,
             nodes,
             spares: 0,
+            remote_clients: Vec::new(),
             heal_ms,
             canary: false,
             setup: NodeSetup::default(),
@@ -480,6 +497,13 @@ impl RunPlan {
     /// The number of machines, including spares.
     pub fn machines(&self) -> u32 {
         self.nodes + self.spares
+    }
+
+    /// The name of a machine by its number: `n1` for a node, `c1` for a remote client.
+    pub(crate) fn machine_name(&self, number: u32) -> String {
+        let client = number.saturating_sub(self.machines());
+        let is_client = (1..=self.remote_clients.len() as u32).contains(&client);
+        if is_client { remote_client_name(client) } else { format!("n{number}") }
     }
 
     /// Whether any clock is skewed at any time.
@@ -671,6 +695,7 @@ impl fmt::Display for FaultSpec {
             Self::Disk(fault) => fault.fmt(f),
             Self::Member(fault) => fault.fmt(f),
             Self::Mistake(mistake) => mistake.fmt(f),
+            Self::RemoteClient(client, fault) => fault.describe(*client, f),
             Self::OtherFuture(number) => write!(f, "reseed the run with {number}"),
         }
     }

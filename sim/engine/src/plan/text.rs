@@ -148,6 +148,7 @@ mod tests {
             seed: 3,
             nodes: 3,
             spares: 0,
+            remote_clients: Vec::new(),
             heal_ms: 5_000,
             canary: false,
             knobs: Default::default(),

@@ -21,9 +21,11 @@ mod disk;
 pub(crate) mod meter;
 mod net;
 mod runtime;
+mod stream;
 mod threads;
 mod time;
 mod timers;
+pub(crate) mod watchdog;
 
 use std::fmt;
 use std::io;
@@ -56,7 +58,11 @@ pub use disk::{SimDisk, SimFile, SimLock, SimWake, Snapshot, Trap, TrapKind};
 pub use net::{
     LinkProfile, LookUps, NetCounters, Network, SimListener, SimNet, SimReadHalf, SimWriteHalf, StalledConnections,
 };
+pub(crate) use runtime::run_watched;
 pub use runtime::{Elapsed, SimRng, SimRuntime, Timeout, run};
+// For `quorate-store-sim` and the tests of Quorate itself: it may change in any release.
+#[doc(hidden)]
+pub use stream::{SimStream, socket_address};
 pub use time::global_now;
 
 #[doc(hidden)]

@@ -22,6 +22,7 @@ use super::meter;
 use super::threads::{self, OnThread};
 use super::time::bind_clock;
 use super::timers::with_timers;
+use super::watchdog;
 
 /// Tasks, time, channels and randomness of a simulated run. The associated functions act on the run of the current
 /// thread. A value of this type is its own run, for the conformance suite.
@@ -42,7 +43,23 @@ where
     F: Future<Output = T>,
     T: Send + 'static,
 {
-    let body = move || {
+    match std::thread::spawn(move || run_on_this_thread(seed, main)).join() {
+        Ok(value) => value,
+        Err(panic) => std::panic::resume_unwind(panic),
+    }
+}
+
+/// Like [`run`], under the [`watchdog`].
+pub(crate) fn run_watched<F, T>(seed: u64, main: impl FnOnce() -> F + Send + 'static) -> T
+where
+    F: Future<Output = T>,
+    T: Send + 'static,
+{
+    watchdog::watch_thread(move || run_on_this_thread(seed, main))
+}
+
+fn run_on_this_thread<F: Future>(seed: u64, main: impl FnOnce() -> F) -> F::Output {
+    runtime::Runtime::take_over(&SimExecutor, move || {
         Runtime::with_seed_and_config(seed, madsim::Config::default()).block_on(async move {
             bind_clock();
             let value = with_timers(main()).await;
@@ -50,11 +67,7 @@ where
             forget_clocks();
             value
         })
-    };
-    match std::thread::spawn(|| runtime::Runtime::take_over(&SimExecutor, body)).join() {
-        Ok(value) => value,
-        Err(panic) => std::panic::resume_unwind(panic),
-    }
+    })
 }
 
 /// The future did not finish in time.
@@ -132,7 +145,7 @@ impl AsyncRuntime for SimRuntime {
         T::Output: OptionalSend + 'static,
     {
         // Boxed, so that madsim's task code is not compiled for each future.
-        let future: BoxFuture<'static, T::Output> = Box::pin(future);
+        let future: BoxFuture<'static, T::Output> = watchdog::watch_task(Box::pin(future));
         match threads::current() {
             Some(thread) => madsim::task::spawn(OnThread::task(thread, future)),
             None => madsim::task::spawn(future),

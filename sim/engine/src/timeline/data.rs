@@ -27,7 +27,7 @@ pub(super) fn data<S: Subject>(run: &RecordedRun, report: &RunReportOf<S>, comma
         "end": end,
         "healed": healed,
         "violation": diagnosis.as_ref().map(RunDiagnosis::to_json),
-        "nodes": (1..).zip(lanes).map(|(number, lane)| to_json(number, lane)).collect::<Vec<_>>(),
+        "nodes": lanes.iter().map(to_json).collect::<Vec<_>>(),
         "links": closed.iter().map(|span| {
             let (from, to, clogged) = span.what;
             json!([span.from, span.to, from, to, if clogged { "held back" } else { "blocked" }])

@@ -275,7 +275,7 @@ fn contradiction(first: &OpRecord, second: &OpRecord) -> Option<String> {
 
 /// The role and indexes of every node at a time.
 fn nodes(at: u64, lanes: &[NodeLane]) -> Vec<(String, String)> {
-    let rows = (1..).zip(lanes).map(|(number, lane): (u32, &NodeLane)| {
+    let rows = lanes.iter().map(|lane| {
         let text = match (lane.state_at(at), lane.progress_at(at)) {
             (ProcessState::Up | ProcessState::Booting, Some(p)) if p.term == 0 => "in no cluster yet".to_owned(),
             (ProcessState::Up | ProcessState::Booting, Some(p)) => {
@@ -284,7 +284,7 @@ fn nodes(at: u64, lanes: &[NodeLane]) -> Vec<(String, String)> {
             }
             (state, _) => state.name().to_owned(),
         };
-        (format!("n{number}"), text)
+        (lane.name.clone(), text)
     });
     rows.collect()
 }

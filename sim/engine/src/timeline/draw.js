@@ -198,7 +198,7 @@ function drawLabels() {
   for (const [node, y] of layout.nodes) {
     pen.fillStyle = colours.line;
     pen.fillRect(0, y, LABEL, 1);
-    text(pen, `n${node}`, 8, y + 14, colours.ink, 'bold 14px system-ui, "DejaVu Sans", sans-serif');
+    text(pen, data.nodes[node - 1].name, 8, y + 14, colours.ink, 'bold 14px system-ui, "DejaVu Sans", sans-serif');
     const row = progressAt(node, at), state = stateAt(node, at);
     if (!row) { text(pen, STATES[state] || '', 36, y + 14, colours.soft, FINE); continue; }
     const [, role, term, leader, commit, applied, last, snapshot, purged] = row;

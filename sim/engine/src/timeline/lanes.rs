@@ -56,9 +56,10 @@ pub(super) struct RaftSample {
     pub(super) indexes: [Option<u64>; PROGRESS_INDEXES],
 }
 
-/// One node's lane.
+/// The lane of a node, or of a remote client.
 #[derive(Clone, Debug, Default)]
 pub(super) struct NodeLane {
+    pub(super) name: String,
     pub(super) states: Vec<TimeSpan<ProcessState>>,
     /// The times at which its process was paused.
     pub(super) pauses: Vec<TimeSpan<()>>,
@@ -102,14 +103,15 @@ pub(super) fn names(recorded: &[Recorded]) -> NamesById {
     progress.map(|event| (event.numbers[1], format!("n{}", event.node))).collect()
 }
 
-/// The lanes of nodes 1 to `nodes`.
-pub(super) fn lanes(recorded: &[Recorded], nodes: u32, end: u64) -> Vec<NodeLane> {
+/// The lanes of the machines with these names, from machine 1.
+pub(super) fn lanes(recorded: &[Recorded], machines: Vec<String>, end: u64) -> Vec<NodeLane> {
     let numbers: BTreeMap<u64, u32> = recorded
         .iter()
         .filter(|event| event.kind == "raft progress")
         .map(|event| (event.numbers[1], event.node))
         .collect();
-    (1..=nodes).map(|node| lane(recorded.iter().filter(|event| event.node == node), &numbers, end)).collect()
+    let events_of = |node: u32| recorded.iter().filter(move |event| event.node == node);
+    (1..).zip(machines).map(|(node, name)| NodeLane { name, ..lane(events_of(node), &numbers, end) }).collect()
 }
 
 fn lane<'a>(events: impl Iterator<Item = &'a Recorded>, numbers: &BTreeMap<u64, u32>, end: u64) -> NodeLane {
@@ -192,7 +194,7 @@ pub(super) fn links(recorded: &[Recorded], end: u64) -> Vec<TimeSpan<(u32, u32, 
 }
 
 /// A lane for the page.
-pub(super) fn to_json(number: u32, lane: &NodeLane) -> Value {
+pub(super) fn to_json(lane: &NodeLane) -> Value {
     let index = |index: &Option<u64>| index.map_or(json!(-1), |index| json!(index));
     let progress = lane.progress.iter().map(|p| {
         let mut row = vec![json!(p.at), json!(p.role), json!(p.term), json!(p.leader)];
@@ -200,7 +202,7 @@ pub(super) fn to_json(number: u32, lane: &NodeLane) -> Value {
         Value::Array(row)
     });
     json!({
-        "name": format!("n{number}"),
+        "name": lane.name,
         "states": lane.states.iter().map(|span| json!([span.from, span.to, span.what.name()])).collect::<Vec<_>>(),
         "pauses": lane.pauses.iter().map(|span| json!([span.from, span.to])).collect::<Vec<_>>(),
         "progress": progress.collect::<Vec<_>>(),
@@ -233,7 +235,7 @@ mod tests {
             event(20, 1, "process kill", [0, 0]),
             event(30, 1, "process boot", [0, 0]),
         ];
-        let lane = &lanes(&recorded, 1, 100)[0];
+        let lane = &lanes(&recorded, vec!["n1".to_owned()], 100)[0];
         let states: Vec<_> = lane.states.iter().map(|span| (span.from, span.to, span.what)).collect();
         assert_eq!(
             states,

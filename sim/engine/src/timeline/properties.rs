@@ -13,12 +13,12 @@ use quorate_check::revision_order::{
 };
 
 use crate::property::{
-    ALIVE, ALL_WRITES_COMPLETE, APPLICATION_INVARIANT, APPLICATION_RECOVERS, ARCHIVE_CATCHES_UP, COPIES_ARE_REJECTED,
-    CORE_LIVENESS, CORRUPTION_IS_DETECTED, DEADLINES_COME, DELETES_OLD_STORES, ELECTIONS_ARE_BOUNDED,
-    FAILED_REMOVAL_INVISIBLE, HEALTH_MATCHES_PROGRESS, KEEPS_WHOLE_STORES, LIVENESS, NO_FORCED_SPLIT, NO_INTRUDERS,
-    NO_PANIC, NO_SPONTANEOUS_STOP, ONE_IDENTITY, PRIORITY_IS_FOLLOWED, READINESS, REPAIRS_ITSELF, REPLICAS_AGREE,
-    SERVES_WITH_A_QUORUM, SLOW_IS_NOT_DOWN, STEADY, STOPS_IN_TIME, STOPS_WHEN_DISK_FAILS, STORE_COUNTS_ITS_ROWS,
-    WIPED_STAYS_OUT,
+    ALIVE, ALL_WRITES_COMPLETE, APPLICATION_INVARIANT, APPLICATION_RECOVERS, APPLICATION_WAITS, ARCHIVE_CATCHES_UP,
+    COPIES_ARE_REJECTED, CORE_LIVENESS, CORRUPTION_IS_DETECTED, DEADLINES_COME, DELETES_OLD_STORES,
+    ELECTIONS_ARE_BOUNDED, FAILED_REMOVAL_INVISIBLE, HEALTH_MATCHES_PROGRESS, KEEPS_WHOLE_STORES, LIVENESS,
+    NO_FORCED_SPLIT, NO_INTRUDERS, NO_PANIC, NO_SPONTANEOUS_STOP, ONE_IDENTITY, PRIORITY_IS_FOLLOWED, READINESS,
+    REPAIRS_ITSELF, REPLICAS_AGREE, SERVES_WITH_A_QUORUM, SLOW_IS_NOT_DOWN, STEADY, STOPS_IN_TIME,
+    STOPS_WHEN_DISK_FAILS, STORE_COUNTS_ITS_ROWS, WIPED_STAYS_OUT,
 };
 
 /// The description of a property.
@@ -48,7 +48,7 @@ pub(super) fn property(name: &'static str) -> PropertyDoc {
     PROPERTIES.into_iter().find(|property| property.name == name).unwrap_or(other)
 }
 
-const PROPERTIES: [PropertyDoc; 55] = [
+const PROPERTIES: [PropertyDoc; 56] = [
     PropertyDoc {
         name: APPLICATION_INVARIANT,
         demands: "Every condition that the application passes to `Process::ensure` holds.",
@@ -58,10 +58,18 @@ const PROPERTIES: [PropertyDoc; 55] = [
     },
     PropertyDoc {
         name: APPLICATION_RECOVERS,
-        demands: "After the faults have healed, `Application::verify` succeeds on every healthy node.",
+        demands: "After the faults have healed, `Application::verify` succeeds in every healthy process, and \
+                  `Application::run` does not keep failing.",
         broken: "The application has missed a change, or has stopped working. Look at the log lines of the node that \
                  the explanation names.",
         source: "the application's test",
+    },
+    PropertyDoc {
+        name: APPLICATION_WAITS,
+        demands: "Every loop waits for a timer, or for a request that takes time.",
+        broken: "A task would use a whole core. Look for a loop that repeats a call which returns at once, such as a \
+                 retry without a delay, or a read from a watch that has ended.",
+        source: "the simulator's watchdog",
     },
     PropertyDoc {
         name: REAL_TIME,

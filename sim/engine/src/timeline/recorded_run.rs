@@ -38,13 +38,18 @@ impl RecordedRun {
         // After this time the machines are only shut down.
         events.retain(|event| event.at < end);
         let names = names(&events);
-        let lanes = lanes(&events, report.plan.machines(), end);
+        let plan = &report.plan;
+        let machines = 1..=plan.machines() + plan.remote_clients.len() as u32;
+        let remote_clients = plan.machines() + 1..=*machines.end();
+        let lanes = lanes(&events, machines.map(|number| plan.machine_name(number)).collect(), end);
         let closed = links(&events, end);
         let is_closed = |from, to, sent, ended| {
             closed.iter().any(|span| (span.what.0, span.what.1) == (from, to) && span.from < ended && span.to > sent)
         };
         let frame_names = FrameContext { names: &names, command: S::command_in_words };
-        let messages = assemble(&events, frame_names, end, &is_closed);
+        let mut messages = assemble(&events, frame_names, end, &is_closed);
+        // Only the protocol between peers is decoded.
+        messages.retain(|message| !remote_clients.contains(&message.from) && !remote_clients.contains(&message.to));
         let revisions: Vec<_> = report.history.iter().map(|operation| S::revision(&operation.outcome)).collect();
         let mut operations = operations(&events, &revisions);
         // An operation may choose its later requests while it runs, so only the history has them all.

@@ -39,7 +39,10 @@ pub(super) fn text(run: &RecordedRun, decided: Option<(u64, u64)>) -> String {
     let (rows, left_out) = rows(run, diagnosis, decided);
     let _ = writeln!(text, "\nWhat led to it{}:", if left_out == 0 { "" } else { ", the most important events" });
     for EventMark { at, node, text: what, .. } in rows {
-        let node = if node == 0 { String::new() } else { format!("n{node}") };
+        let node = match (node as usize).checked_sub(1) {
+            Some(index) => run.lanes.get(index).map_or_else(|| format!("n{node}"), |lane| lane.name.clone()),
+            None => String::new(),
+        };
         let _ = writeln!(text, "  {:>9} {node:4} {}", seconds(at), shorten(&what, ROW_CHARS_MAX));
     }
     if left_out > 0 {

@@ -13,11 +13,10 @@ use quorate_kv::api::{
     DeleteRangeRequest, DeleteRangeResponse, KeyValue, PutRequest, PutResponse, RangeRequest, RangeResponse,
     Request as Op, Response as OpResponse, SortOrder, TxnRequest, TxnResponse,
 };
-use quorate_sim::platform::SimRuntime;
+use quorate_sim::platform::{SimRuntime, SimStream};
 use quorate_store::inside::etcd_messages::{WatchCreate, WatchKind, WatchRequest, WatchResponse};
 
 use super::plan::{Behaviour, Client, Operation, STORED_KEYS, value_of};
-use super::stream::SimStream;
 
 const WATCH: &str = "Watch/Watch";
 const PREFIX_BYTES: usize = 5;

@@ -7,9 +7,7 @@
 mod grpc;
 mod plan;
 mod rest;
-mod stream;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -23,12 +21,11 @@ use quorate_check::history::Violation;
 use quorate_kv::Kv;
 use quorate_sim::SplitMix;
 use quorate_sim::plan::RunPlan;
-use quorate_sim::platform::{Machine, SimNet, SimRuntime, World, global_now, start};
+use quorate_sim::platform::{Machine, SimNet, SimRuntime, SimStream, World, global_now, socket_address, start};
 use quorate_sim::subject::CheckResult;
 use quorate_store::inside::{StoreOptions, StreamServer};
 
 use self::plan::{Behaviour, BurstPlan, Client, Operation, Protocol};
-use self::stream::SimStream;
 use crate::knobs;
 
 const WITHIN_LIMIT: &str = "the memory of clients stays within its limit";
@@ -153,14 +150,6 @@ async fn boot(machine: &Machine, plan: &BurstPlan, peak_bytes: Arc<AtomicUsize>)
         Ok(server)
     });
     started.await.expect("nothing kills it")
-}
-
-/// The simulated network names a peer `n7:12`, by its machine and its connection.
-fn socket_address(peer: &str) -> SocketAddr {
-    let (machine, connection) = peer[1..].split_once(':').expect("it has a port");
-    let machine: u32 = machine.parse().expect("a number");
-    let connection: u64 = connection.parse().expect("a number");
-    SocketAddr::from(((10 << 24 | machine).to_be_bytes(), connection as u16))
 }
 
 async fn connect(net: &SimNet) -> Result<SimStream, String> {

@@ -2,10 +2,10 @@
 
 use std::future::pending;
 
+use quorate_sim::platform::SimStream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::plan::{Behaviour, Operation, STORED_KEYS, value_of};
-use super::stream::SimStream;
 
 const HEADERS: &str = "Host: localhost\r\nConnection: close\r\nContent-Type: application/octet-stream\r\n";
 

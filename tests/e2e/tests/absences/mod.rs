@@ -38,8 +38,8 @@ const OS_BINDING: &[&str] = &["io/src/runtime", "io/src/tokio"];
 /// Simulated code in a package whose `clippy.toml` must allow the real world.
 const HANDLE: &str = "server/store/src/handle";
 
-/// Where `static` is allowed: the OS binding, a run's knobs, clocks, timers and meter (each run has its own thread),
-/// the failed reads of a running query, and the allocator of the simulator's binaries.
+/// Where `static` is allowed: the OS binding, a run's knobs, clocks, timers, meter and watchdog (each run has its own
+/// thread), the failed reads of a running query, and the allocator of the simulator's binaries.
 const STATICS: &[&str] = &[
     "core/src/tuning/run.rs",
     "io/src/runtime",
@@ -49,6 +49,7 @@ const STATICS: &[&str] = &[
     "sim/engine/src/platform/meter.rs",
     "sim/engine/src/platform/time.rs",
     "sim/engine/src/platform/timers.rs",
+    "sim/engine/src/platform/watchdog.rs",
     "sim/src/allocator.rs",
 ];
 
@@ -67,13 +68,13 @@ const RULES: &[Rule] = &[
     Rule {
         needles: &["tokio::"],
         within: SIMULATED,
-        // `on_tokio.rs` selects the platform of `Node::start`. A burst uses only tokio's I/O traits, which `h2` needs.
+        // `on_tokio.rs` selects the platform of `Node::start`. The others use only tokio's I/O traits, for `h2`.
         except: &[
             "io/src/runtime",
             "io/src/tokio",
             "io/src/node/on_tokio.rs",
+            "sim/engine/src/platform/stream.rs",
             "sim/src/workload/bursts/rest.rs",
-            "sim/src/workload/bursts/stream.rs",
         ],
         allowed_in_tests: true,
         why: "go through the Runtime and Net seams: tokio's scheduler, clock, channels and sockets are not simulated",
@@ -403,7 +404,11 @@ fn dependencies_point_one_way() {
         ("quorate-server", &["quorate-core", "quorate-kv", "quorate", "quorate-store"]),
         ("quorate-check", &[]),
         ("quorate-sim", &["quorate-core", "quorate", "quorate-check"]),
-        ("quorate-store-sim", &["quorate-kv", "quorate", "quorate-store", "quorate-check", "quorate-sim"]),
+        // Its tests enable a feature by depending on the package itself.
+        (
+            "quorate-store-sim",
+            &["quorate-kv", "quorate", "quorate-store", "quorate-check", "quorate-sim", "quorate-store-sim"],
+        ),
         // The reference model shares no code with production.
         ("reference-model", &["quorate-check"]),
         (

@@ -1,18 +1,21 @@
 //! A connection of the simulated network, with the I/O traits that `h2` and hyper take.
 
+use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use std::{fmt, io};
 
 use bytes::{Bytes, BytesMut};
 use quorate::inside::net::{ReadHalf, WriteHalf};
-use quorate_sim::platform::{SimReadHalf, SimWriteHalf};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::net::{SimReadHalf, SimWriteHalf};
 
 /// The most bytes in one write. The network accepts all of a write that reaches its window.
 const WRITE_BYTES_MAX: usize = 32 << 10;
 
-pub(super) struct SimStream {
+/// Both halves of a connection.
+pub struct SimStream {
     read: SimReadHalf,
     /// `None` once it is shut down.
     write: Option<SimWriteHalf>,
@@ -21,14 +24,24 @@ pub(super) struct SimStream {
 }
 
 impl SimStream {
-    pub(super) fn new(read: SimReadHalf, write: SimWriteHalf) -> Self {
+    /// Joins the halves.
+    pub fn new(read: SimReadHalf, write: SimWriteHalf) -> Self {
         Self { read, write: Some(write), received: BytesMut::new(), inspect: Box::new(|| ()) }
     }
 
     /// Calls `inspect` before each read and write.
-    pub(super) fn inspect(self, inspect: impl Fn() + Send + Sync + 'static) -> Self {
+    pub fn inspect(self, inspect: impl Fn() + Send + Sync + 'static) -> Self {
         Self { inspect: Box::new(inspect), ..self }
     }
+}
+
+/// The address of an accepted connection. The simulated network names a peer `n7:12`, by its machine and its
+/// connection.
+pub fn socket_address(peer: &str) -> SocketAddr {
+    let (machine, connection) = peer[1..].split_once(':').expect("it has a port");
+    let machine: u32 = machine.parse().expect("a number");
+    let connection: u64 = connection.parse().expect("a number");
+    SocketAddr::from(((10 << 24 | machine).to_be_bytes(), connection as u16))
 }
 
 impl fmt::Debug for SimStream {
