@@ -1,14 +1,24 @@
-//! The store's commands and responses as text, for the timeline of a run.
+//! The store's commands and responses in the log of a run: their text for the timeline, and the TTLs in them.
 
 use quorate::Bytes;
 use quorate_kv::api::{Compare, Operand, Request, RequestOp, TxnRequest};
-use quorate_kv::{KvCommand, KvOutcome, KvResponse};
+use quorate_kv::{IdempotentCommand, IdempotentResponse, KvCommand, KvOutcome, KvResponse};
 
 /// Deleting this key is a write that changes nothing.
 pub(crate) const ABSENT_KEY: &[u8] = b"\0quorate-store-sim";
 
+/// The TTL of the lease that a command grants, in seconds.
+pub(crate) fn granted_ttl_s(command: &Bytes) -> Option<u64> {
+    let ttl_s = match KvCommand::decode(&unwrap_write(command)).ok()? {
+        KvCommand::LeaseGrant { ttl_s, .. } => ttl_s,
+        KvCommand::Put(put) => put.ttl_s,
+        _ => return None,
+    };
+    u64::try_from(ttl_s).ok().filter(|ttl_s| *ttl_s > 0)
+}
+
 pub(crate) fn describe(command: &Bytes) -> String {
-    match KvCommand::decode(command) {
+    match KvCommand::decode(&unwrap_write(command)) {
         Ok(KvCommand::Put(put)) => request(&Request::Put(put.request)),
         Ok(KvCommand::Txn(txn)) => transaction(&txn),
         Ok(KvCommand::LeaseGrant { id, ttl_s }) => format!("grant lease {id:x} for {ttl_s} s"),
@@ -28,7 +38,12 @@ pub(crate) fn describe(command: &Bytes) -> String {
 }
 
 pub(crate) fn describe_response(response: &Bytes) -> String {
-    match KvResponse::decode(response) {
+    let first = match IdempotentResponse::from_response(response) {
+        Ok(IdempotentResponse::First(first)) => first,
+        Ok(IdempotentResponse::Repeated(_)) => return "a retry, already applied".to_owned(),
+        Ok(_) | Err(_) => response.clone(),
+    };
+    match KvResponse::decode(&first) {
         Ok(KvResponse { revision, outcome: Ok(KvOutcome::Txn(txn)) }) if !txn.succeeded => {
             format!("a comparison fails, revision {revision}")
         }
@@ -36,6 +51,11 @@ pub(crate) fn describe_response(response: &Bytes) -> String {
         Ok(KvResponse { outcome: Err(error), .. }) => error.to_string(),
         Err(_) => format!("a response of {} B", response.len()),
     }
+}
+
+/// Removes the idempotency key that a remote client adds.
+fn unwrap_write(command: &Bytes) -> Bytes {
+    IdempotentCommand::from_command(command).map_or_else(|_| command.clone(), |wrapped| wrapped.write)
 }
 
 fn transaction(txn: &TxnRequest) -> String {

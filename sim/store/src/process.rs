@@ -7,18 +7,25 @@ use quorate_check::history::Violation;
 use quorate_sim::hosted::Reporter;
 use quorate_sim::platform::SimRuntime;
 use quorate_sim::property::APPLICATION_INVARIANT;
+use quorate_store::Store;
 use rand::Rng;
 
 /// One simulated process of an [`Application`](crate::Application). Cheap to clone.
 #[derive(Clone)]
 pub struct Process {
     name: String,
+    is_remote: bool,
     reporter: Reporter,
 }
 
 impl Process {
-    pub(crate) fn new(name: &str, reporter: Reporter) -> Self {
-        Self { name: name.to_owned(), reporter }
+    pub(crate) fn new(store: &Store, reporter: Reporter) -> Self {
+        Self { name: store.name().to_owned(), is_remote: store.is_remote(), reporter }
+    }
+
+    /// Whether this is one of the [remote clients](crate::Application::REMOTE_CLIENTS), and not the process of a node.
+    pub fn is_remote(&self) -> bool {
+        self.is_remote
     }
 
     /// Fails the run with this explanation unless an invariant holds. The process continues in either case.

@@ -1,8 +1,7 @@
-//! Runs the application in every process of a run, and verifies it after the recovery.
+//! Starts the application in every process of a run, and ends it after the recovery.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use futures_channel::oneshot;
 use futures_util::FutureExt;
@@ -14,39 +13,20 @@ use quorate_check::history::Violation;
 use quorate_sim::hosted::{HostedProgram, Reporter};
 use quorate_sim::platform::{Machine, SimPlatform, SimRuntime};
 use quorate_sim::property::APPLICATION_RECOVERS;
-use quorate_store::{Error, Store};
+use quorate_store::Store;
 
+use crate::application::ErasedApplication;
 use crate::instance::{Finished, attach};
-use crate::{Application, Process};
-
-/// How long a supervisor waits before it calls the application again.
-const RESTART_DELAY: Duration = Duration::from_secs(1);
-/// How long the application may take to recover, and the pause between two checks.
-const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
-const VERIFY_INTERVAL: Duration = Duration::from_millis(47);
-
-/// An [`Application`] without its type.
-pub(crate) trait ErasedApplication: Send + Sync {
-    fn run(&self, store: Store, process: Process) -> BoxFuture<'_, Result<(), Error>>;
-    fn verify(&self, store: Store) -> BoxFuture<'_, Result<(), String>>;
-}
-
-impl<A: Application> ErasedApplication for A {
-    fn run(&self, store: Store, process: Process) -> BoxFuture<'_, Result<(), Error>> {
-        Application::run(self, store, process).boxed()
-    }
-
-    fn verify(&self, store: Store) -> BoxFuture<'_, Result<(), String>> {
-        Application::verify(self, store).boxed()
-    }
-}
+use crate::supervisor::Supervisor;
 
 /// The application of one run.
 pub(crate) struct Program {
     application: Arc<dyn ErasedApplication>,
-    /// The handle of each node's latest process, by its name.
-    stores: Mutex<BTreeMap<String, Store>>,
-    /// Dropping the sender ends the application in all processes.
+    /// The supervisor in the latest process of each node and remote client, by its name.
+    supervisors: Mutex<BTreeMap<String, Arc<Supervisor>>>,
+    /// The machine of each remote client, by its name.
+    remote_clients: Mutex<BTreeMap<String, Machine>>,
+    /// Dropping the sender ends the application on all nodes.
     running: Mutex<Option<oneshot::Sender<()>>>,
     finished: Finished,
 }
@@ -54,25 +34,57 @@ pub(crate) struct Program {
 impl Program {
     pub(crate) fn new(application: Arc<dyn ErasedApplication>) -> Self {
         let (running, finished) = oneshot::channel();
-        Self { application, stores: Mutex::default(), running: Mutex::new(Some(running)), finished: finished.shared() }
+        Self {
+            application,
+            supervisors: Mutex::default(),
+            remote_clients: Mutex::default(),
+            running: Mutex::new(Some(running)),
+            finished: finished.shared(),
+        }
+    }
+
+    fn start_application(&self, store: &Store, reporter: Reporter) {
+        let supervisor = Supervisor::start(self.application.clone(), store, reporter);
+        lock(&self.supervisors).insert(store.name().to_owned(), supervisor);
     }
 }
 
 impl HostedProgram for Program {
     fn start(&self, node: &Node<SimPlatform>, reporter: Reporter) {
         let (store, background) = attach(node, Some(self.finished.clone()));
-        lock(&self.stores).insert(store.name().to_owned(), store.clone());
         drop(SimRuntime::spawn(background));
-        store.spawn(supervise(self.application.clone(), store.clone(), Process::new(store.name(), reporter)));
+        self.start_application(&store, reporter);
+    }
+
+    #[cfg(feature = "remote")]
+    fn serve_remote_clients(&self, node: &Node<SimPlatform>, net: quorate_sim::platform::SimNet) {
+        drop(SimRuntime::spawn(crate::remote::serve(node.clone(), net)));
+    }
+
+    #[cfg(feature = "remote")]
+    fn run_remote_client(
+        self: Arc<Self>,
+        client: quorate_sim::hosted::RemoteClient,
+        reporter: Reporter,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let store = crate::remote::connect(&client).await;
+            lock(&self.remote_clients).insert(client.name, client.machine);
+            self.start_application(&store, reporter);
+        })
     }
 
     fn finish(&self, nodes: Vec<(Machine, Node<SimPlatform>)>, reporter: Reporter) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let stores = std::mem::take(&mut *lock(&self.stores));
-            let verifying = nodes.iter().filter_map(|(machine, node)| {
-                machine.spawn(verify(self.application.clone(), stores.get(node.name())?.clone()))
+            let supervisors = std::mem::take(&mut *lock(&self.supervisors));
+            let mut machines = std::mem::take(&mut *lock(&self.remote_clients));
+            machines.extend(nodes.iter().map(|(machine, node)| (node.name().to_owned(), machine.clone())));
+            let verifying = machines.iter().filter_map(|(name, machine)| {
+                let verify = supervisors.get(name)?.clone().verify();
+                // The watchdog sees only the tasks that a process spawns itself.
+                machine.spawn(async move { SimRuntime::spawn(verify).await.ok()?.err() })
             });
-            let failure = join_all(verifying).await.into_iter().find_map(|verified| verified.ok()?.err());
+            let failure = join_all(verifying).await.into_iter().find_map(|failure| failure.ok()?);
             // A node that finds corruption only now may take the quorum with it.
             if let Some(why) = failure.filter(|_| nodes.iter().all(|(_, node)| node.health().live.is_ok())) {
                 reporter.report(Violation::new(APPLICATION_RECOVERS, why, []));
@@ -80,23 +92,4 @@ impl HostedProgram for Program {
             lock(&self.running).take();
         })
     }
-}
-
-async fn supervise(application: Arc<dyn ErasedApplication>, store: Store, process: Process) {
-    while let Err(error) = application.run(store.clone(), process.clone()).await {
-        tracing::info!(target: "application", %error, "the application has failed, and starts again in a second");
-        store.sleep(RESTART_DELAY).await;
-    }
-}
-
-async fn verify(application: Arc<dyn ErasedApplication>, store: Store) -> Result<(), String> {
-    let mut last = "the check does not return".to_owned();
-    let checks = async {
-        while let Err(why) = application.verify(store.clone()).await {
-            last = why;
-            store.sleep(VERIFY_INTERVAL).await;
-        }
-    };
-    let verified = store.timeout(VERIFY_TIMEOUT, checks).await;
-    verified.ok_or_else(|| format!("{}, {} s after the recovery: {last}", store.name(), VERIFY_TIMEOUT.as_secs()))
 }

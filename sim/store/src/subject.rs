@@ -1,9 +1,12 @@
 //! The store as the simulator's subject. Its clients only show that the cluster serves: they change no key, so the
 //! application has the store to itself.
 
+use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use quorate::inside::lock;
 use quorate::{Bytes, Health, Node, StateMachine};
 use quorate_check::history::Operation;
 use quorate_kv::Kv;
@@ -15,14 +18,17 @@ use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, Serials, 
 use quorate_store::inside::CachingKv;
 use quorate_store::{Error, Reason, Store};
 
+use crate::application::ErasedApplication;
 use crate::commands::{self, ABSENT_KEY};
 use crate::instance::attach;
-use crate::program::{ErasedApplication, Program};
+use crate::program::Program;
 
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(crate) struct StoreSubject {
     /// Creates the application of a run.
     create: fn() -> Arc<dyn ErasedApplication>,
+    /// Receives the TTL of every lease that a run grants.
+    ttls: Option<Arc<Mutex<BTreeSet<Duration>>>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +47,11 @@ pub(crate) enum ProbeOutcome {
 
 impl StoreSubject {
     pub(crate) fn new(create: fn() -> Arc<dyn ErasedApplication>) -> Self {
-        Self { create }
+        Self { create, ttls: None }
+    }
+
+    pub(crate) fn collecting_ttls(&self, ttls: Arc<Mutex<BTreeSet<Duration>>>) -> Self {
+        Self { create: self.create, ttls: Some(ttls) }
     }
 }
 
@@ -63,6 +73,10 @@ impl Subject for StoreSubject {
 
     fn hosted_program(&self) -> Option<Arc<dyn HostedProgram>> {
         Some(Arc::new(Program::new((self.create)())))
+    }
+
+    fn needs_watchdog(&self) -> bool {
+        true
     }
 
     fn serve(&self, node: &Node<SimPlatform>) -> Store {
@@ -123,7 +137,11 @@ impl Subject for StoreSubject {
     }
 
     /// The application checks its own history.
-    fn judge(&self, _: &[Operation<Probe, ProbeOutcome>], _: &Applied) -> CheckResult {
+    fn judge(&self, _: &[Operation<Probe, ProbeOutcome>], log: &Applied) -> CheckResult {
+        if let Some(ttls) = &self.ttls {
+            let granted = log.commands.iter().filter_map(|applied| commands::granted_ttl_s(&applied.command));
+            lock(ttls).extend(granted.map(Duration::from_secs));
+        }
         CheckResult::default()
     }
 }

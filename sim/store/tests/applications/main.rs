@@ -11,6 +11,9 @@ mod scheduler;
 
 mod discovery_test;
 mod harness;
+mod misuse;
+mod output;
+mod remote;
 mod scheduler_test;
 
 // The examples' tests are also those of a project whose `main.rs` is the example: see `tests/docs/embedding/run`.
