@@ -62,44 +62,33 @@ pub fn explain_plan_with<S: Subject>(
     commands: &[(&str, String)],
     found: impl FnMut(u64, &RunPlan),
 ) -> Option<Explanation> {
-    explain_plan_within(subject_of, plan, effort, TimeLimits::NONE, commands, found)
+    explain_plan_within(subject_of, plan, effort, Duration::MAX, commands, found)
 }
 
-/// How long after the start of an explanation each of its steps begins no further run, in real time.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct TimeLimits {
-    pub(crate) shrinking: Duration,
-    pub(crate) rewinding: Duration,
-}
-
-impl TimeLimits {
-    const NONE: Self = Self { shrinking: Duration::MAX, rewinding: Duration::MAX };
-}
-
-/// Like [`explain_plan_with`]. How far it shrinks the plan may depend on the speed of the computer.
+/// Like [`explain_plan_with`]. Tries no further plan after `time_limit` of real time, so the result may depend on the
+/// speed of the computer.
 #[allow(clippy::disallowed_methods, reason = "the real clock is read between runs, and no run depends on it")]
 pub(crate) fn explain_plan_within<S: Subject>(
     subject_of: impl Fn(&RunPlan) -> S + Sync,
     (plan, name): (&RunPlan, &str),
     effort: Effort,
-    limits: TimeLimits,
+    time_limit: Duration,
     commands: &[(&str, String)],
     found: impl FnMut(u64, &RunPlan),
 ) -> Option<Explanation> {
     let started = Instant::now();
-    let check_within = |limit: Duration, plan: &RunPlan| {
-        if started.elapsed() < limit { failure_of(&run_plan(&subject_of(plan), plan, 0)) } else { None }
-    };
-    let shrunk = shrink_plan(plan, effort.runs, effort.jobs, |plan| check_within(limits.shrinking, plan), found)?;
+    let is_late = || started.elapsed() >= time_limit;
+    let check = |plan: &RunPlan| if is_late() { None } else { failure_of(&run_plan(&subject_of(plan), plan, 0)) };
+    let shrunk = shrink_plan(plan, effort.runs, effort.jobs, check, found)?;
+    let remark = if is_late() { "\nShrinking has reached its time limit. A smaller plan may exist.\n" } else { "" };
     let (mut report, recorded) = record_plan(&subject_of(&shrunk.plan), &shrunk.plan);
     report.file = Some(format!("{name}, shrunk"));
     let by_ms = failure_of(&report).and_then(|Failure { by_ms, .. }| by_ms).unwrap_or(shrunk.plan.heal_ms);
-    let check = |plan: &RunPlan| check_within(limits.rewinding, plan);
     let mut moments = match effort.futures {
         0 => vec![],
         futures => rewind_plan(&shrunk.plan, (&shrunk.class, by_ms), (MOMENTS, futures), effort.jobs, check),
     };
-    if started.elapsed() >= limits.rewinding {
+    if is_late() {
         // The futures that were not run have been counted as passing.
         moments.clear();
     }
@@ -108,7 +97,7 @@ pub(crate) fn explain_plan_within<S: Subject>(
     let between =
         decided(&moments).filter(|(_, to)| *to >= first_ms).map(|(from, to)| (from * 1_000_000, to * 1_000_000));
     let (text, page) = timeline::text_and_html::<S>(&report, recorded, between, commands);
-    Some(Explanation { plan: shrunk.plan, text: text + &futures(&moments), page })
+    Some(Explanation { plan: shrunk.plan, text: text + &futures(&moments) + remark, page })
 }
 
 /// The results of a rewind, as a table.

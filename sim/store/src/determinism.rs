@@ -34,8 +34,8 @@ pub(crate) fn run_twice(subject: &StoreSubject, plan: &RunPlan, with: &str) -> R
         "two runs of {} differ, so a failure could not be replayed. The first difference:\n  {}\n  {}\n\
          {CAUSES_OF_NONDETERMINISM}\nreproduce: {}\n",
         first.name(),
-        describe(first_events.get(equal)),
-        describe(second_events.get(equal)),
+        describe(first_events.get(equal), plan),
+        describe(second_events.get(equal), plan),
         command(with),
     );
 }
@@ -46,7 +46,8 @@ fn is_application_line(event: &Recorded) -> bool {
     event.kind == "log" && is_application == 1
 }
 
-fn describe(event: Option<&Recorded>) -> String {
+fn describe(event: Option<&Recorded>, plan: &RunPlan) -> String {
     let Some(Recorded { at, node, kind, subject, .. }) = event else { return "the end of the run".to_owned() };
-    format!("{}.{:09} s, machine {node}: {kind} {subject}", at / 1_000_000_000, at % 1_000_000_000)
+    let machine = if *node == 0 { "the simulator".to_owned() } else { plan.machine_name(*node) };
+    format!("{}.{:09} s, {machine}: {kind} {subject}", at / 1_000_000_000, at % 1_000_000_000)
 }

@@ -90,9 +90,9 @@ use self::subject::StoreSubject;
 /// sets another length of the range. With `SIM_SEED` or `SIM_PLAN` set, runs only that seed or plan.
 ///
 /// # Panics
-/// If a run fails. The seed and the violation are printed at once. The message follows after about a minute at most. It
-/// has the events that led to the violation, the smallest plan of faults that was found for it, the command that
-/// replays it, and the path of a page with its timeline.
+/// If a run fails. The seed and the violation are printed at once. The message follows after at most 45 s of
+/// shrinking. It has the events that led to the violation, the smallest plan of faults that was found for it, the
+/// command that replays it, and the path of a page with its timeline.
 ///
 /// If two runs of one seed differ in their I/O, their timing or the application's log lines.
 pub fn check<A: ApplicationWithError>(seeds: Range<u64>) {

@@ -41,7 +41,8 @@ impl SimCluster {
             program.run_remote_client(RemoteClient { name, machine, net: platform.net().clone(), addresses }, reporter)
         }));
         let at = global_now();
-        self.world.trace().detail(Event { at, node, kind: "process up", subject: "", numbers: [0, 0], payload: &[] });
+        let kind = "remote client up";
+        self.world.trace().detail(Event { at, node, kind, subject: "", numbers: [0, 0], payload: &[] });
     }
 
     pub(crate) fn kill_remote_clients(&self) {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fs};
 
-use crate::explain::{Effort, Explanation, TimeLimits, explain_plan_within};
+use crate::explain::{Effort, Explanation, explain_plan_within};
 use crate::plan::RunPlan;
 use crate::property::{APPLICATION_NEEDS_NO_TOKIO, APPLICATION_YIELDS};
 use crate::run::{RunReportOf, run_plan};
@@ -22,7 +22,7 @@ pub const CAUSES_OF_NONDETERMINISM: &str = "The usual causes:
 
 /// The budget for explaining a failure. Most need a few seconds of it.
 const EFFORT: Effort = Effort { runs: 200, futures: 8, jobs: 2 };
-const TIME_LIMITS: TimeLimits = TimeLimits { shrinking: Duration::from_secs(45), rewinding: Duration::from_secs(60) };
+const TIME_LIMIT: Duration = Duration::from_secs(45);
 /// The number of final events that a replay prints.
 const TAIL: usize = 200;
 
@@ -34,7 +34,7 @@ pub fn fail<S: Subject>(subject: &S, report: &RunReportOf<S>, with: &str) -> ! {
     if report.violation.as_ref().is_some_and(|violation| is_final(violation.property)) {
         panic!("{description}");
     }
-    let limit_s = TIME_LIMITS.shrinking.as_secs();
+    let limit_s = TIME_LIMIT.as_secs();
     announce(&format!("{description}shrinking for at most {limit_s} s, from {}", report.plan.size()));
     panic!("{description}{}", shrink_and_explain(subject, &report.plan, &report.name()));
 }
@@ -87,8 +87,15 @@ fn shrink_and_explain<S: Subject>(subject: &S, plan: &RunPlan, name: &str) -> St
     let file = plan_file().map_err(|error| error.to_string());
     let again = file.as_ref().map(|file| command(&format!("SIM_PLAN={}", file.display())));
     let commands: Vec<_> = again.iter().map(|again| ("run it again", again.clone())).collect();
-    let progress = |runs, smaller: &RunPlan| announce(&format!("shrinking, run {runs}: {}", smaller.size()));
-    let explained = explain_plan_within(|_| subject.clone(), (plan, name), EFFORT, TIME_LIMITS, &commands, progress);
+    let mut last_size = plan.size();
+    let progress = |runs, smaller: &RunPlan| {
+        // Simpler settings do not show in the size.
+        if smaller.size() != last_size {
+            last_size = smaller.size();
+            announce(&format!("shrinking, run {runs}: {last_size}"));
+        }
+    };
+    let explained = explain_plan_within(|_| subject.clone(), (plan, name), EFFORT, TIME_LIMIT, &commands, progress);
     let Some(Explanation { plan, text, page }) = explained else {
         return format!(
             "\nrun again, the same plan violates nothing: the failure depends on something that the simulator \

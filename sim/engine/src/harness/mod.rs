@@ -20,12 +20,12 @@
 //!
 //! # What a failure looks like
 //!
-//! [`check`] prints the seed and the violation at once, and then shrinks the plan for up to a minute.
-//! It panics with the violated property, the conflicting operations, the shrunk plan, the events that led to the
-//! violation, the time at which it became inevitable, and how to replay it: `SIM_SEED=17 cargo test that_test` runs one
-//! seed and prints the end of its trace. Two files are left beside the test binary, in `target/…/sim/`: the shrunk
-//! plan, which you can edit and run with `SIM_PLAN=…`, and a page that shows its run: leaders, messages, applied
-//! commands, responses and the violation.
+//! [`check`] prints the seed and the violation at once, and then shrinks the plan for at most 45 s. It panics with the
+//! violated property, the conflicting operations, the shrunk plan, the events that led to the violation, the time at
+//! which it became inevitable, and how to replay it: `SIM_SEED=17 cargo test that_test` runs one seed and prints the
+//! end of its trace. Two files are left beside the test binary, in `target/…/sim/`: the shrunk plan, which you can edit
+//! and run with `SIM_PLAN=…`, and a page that shows its run: leaders, messages, applied commands, responses and the
+//! violation.
 //!
 //! # Determinism and its limits
 //!

@@ -500,7 +500,8 @@ impl RunPlan {
     }
 
     /// The name of a machine by its number: `n1` for a node, `c1` for a remote client.
-    pub(crate) fn machine_name(&self, number: u32) -> String {
+    #[doc(hidden)]
+    pub fn machine_name(&self, number: u32) -> String {
         let client = number.saturating_sub(self.machines());
         let is_client = (1..=self.remote_clients.len() as u32).contains(&client);
         if is_client { remote_client_name(client) } else { format!("n{number}") }

@@ -121,7 +121,7 @@ fn lane<'a>(events: impl Iterator<Item = &'a Recorded>, numbers: &BTreeMap<u64, 
     for event in events {
         let next = match event.kind {
             "process boot" => ProcessState::Booting,
-            "process up" => ProcessState::Up,
+            "process up" | "remote client up" => ProcessState::Up,
             "process exit" => ProcessState::Exited,
             "process kill" => ProcessState::Down,
             "process unpowered" => ProcessState::Unpowered,
