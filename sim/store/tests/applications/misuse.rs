@@ -1,5 +1,5 @@
 //! Code that the simulator cannot run, or cannot replay, fails the test and says why.
-#![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::disallowed_types, reason = "they are the test")]
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "they are the test")]
 
 use std::future::ready;
 use std::marker::PhantomData;
