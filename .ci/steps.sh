@@ -200,7 +200,7 @@ step_embedding() {
 
 # The handle against real etcd, and a project that is only a client.
 step_handle() {
-    with_tools tests/compat/handle/run
+    with_tools tests/compat/run handle
     with_tools tests/docs/client/run
 }
 

@@ -55,8 +55,9 @@ pub struct Connect {
 }
 
 impl Store {
-    /// Connects to a cluster of Quorate or of etcd. An endpoint is `http://host:port` or `https://host:port`. List all
-    /// members: the handle uses one at a time, and turns to the next if it fails or loses its leader.
+    /// Connects to a cluster of Quorate, or of etcd 3.5.13 or later. An endpoint is `http://host:port` or
+    /// `https://host:port`. List all members: the handle uses one at a time, and turns to the next if it fails or loses
+    /// its leader.
     ///
     /// Reads and watches continue by themselves after a failover. So do writes to Quorate, which have an idempotency
     /// key. A write to etcd is retried only if it certainly was not applied, and otherwise fails with

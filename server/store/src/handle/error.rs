@@ -45,7 +45,7 @@ pub enum Error {
     #[error("the lock is no longer held")]
     LockLost,
     /// The store has reached its quota. Delete keys and compact, or raise the quota. etcd can apply the
-    /// write that crosses its quota, and still report this.
+    /// write that crosses its quota, and still report this. A remote handle also reports a full disk in this way.
     #[error("the store has reached its quota; delete keys and compact, or raise the quota")]
     QuotaExceeded,
     /// The request is invalid or exceeds a limit. A retry would fail too.

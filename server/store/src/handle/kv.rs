@@ -24,8 +24,9 @@ pub struct Listing {
     pub entries: Vec<Entry>,
 }
 
-/// The keys with a prefix at one revision, in byte order, as a stream that holds about 1 MiB at a time. It ends after
-/// an error; [`Error::Compacted`](crate::Error::Compacted) means that compaction has overtaken it.
+/// The keys with a prefix at one revision, in byte order, as a stream that holds about 1 MiB at a time; a remote one
+/// begins with 32 keys of any size. It ends after an error; [`Error::Compacted`](crate::Error::Compacted) means that
+/// compaction has overtaken it.
 #[must_use = "streams do nothing unless polled"]
 pub struct Scan {
     revision: u64,

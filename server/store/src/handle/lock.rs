@@ -1,5 +1,7 @@
 //! Locks, and the candidates of elections.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,11 +26,20 @@ use crate::runtime;
 #[derive(Debug)]
 #[must_use = "a lock is released when it is dropped"]
 pub struct Lock {
+    /// `None` until the lock is acquired.
+    loss: Option<LossReport>,
     /// `None` if the lease is the lock's own, whose end removes the key.
     remover: Option<EntryRemover>,
     lease: Lease,
     key: Bytes,
     token: u64,
+}
+
+/// Reports at the end of a lock whether it was lost, also if nobody has awaited [`Lock::lost`].
+#[derive(Debug)]
+struct LossReport {
+    lease: Lease,
+    is_noticed: Arc<AtomicBool>,
 }
 
 /// What a caller asks of a queue.
@@ -201,6 +212,7 @@ impl Candidacy {
             let lost = lock.lease.lost();
             let is_first = unless(lost, self.enter(&mut lock)).await.map_err(|()| Error::LeaseExpired)??;
             if is_first {
+                lock.loss = Some(LossReport { lease: lock.lease.share(), is_noticed: Arc::default() });
                 return Ok(Some(lock));
             }
             if !self.waits {
@@ -279,6 +291,7 @@ impl Lock {
         let key = self.key.clone();
         let held = self.held();
         let lease_lost = self.lease.lost();
+        let is_noticed = self.loss.as_ref().map(|loss| loss.is_noticed.clone()).unwrap_or_default();
         async move {
             let deleted = async {
                 while wait_for_deletion(&store, &key, held.clone()).await.is_err() {
@@ -286,7 +299,7 @@ impl Lock {
                 }
             };
             _ = unless(lease_lost, deleted).await;
-            store.report(Observation::LockLost);
+            is_noticed.store(true, Ordering::Relaxed);
         }
         .boxed()
     }
@@ -336,6 +349,7 @@ impl Lock {
     /// # Errors
     /// See [`Error`]. The release is then retried in the background.
     pub async fn unlock(self) -> Result<()> {
+        drop(self.loss);
         let Some(mut remover) = self.remover else { return self.lease.revoke().await };
         self.lease.store().delete(&self.key).await?;
         remover.set_removed();
@@ -344,18 +358,26 @@ impl Lock {
 
     /// Not in the queue yet. As in etcd, the key is named after the lease.
     fn with_own(lease: Lease, queue: &Queue) -> Self {
-        Self { remover: None, key: queue.key(lease.id().0.cast_unsigned()), lease, token: 0 }
+        Self { loss: None, remover: None, key: queue.key(lease.id().0.cast_unsigned()), lease, token: 0 }
     }
 
     /// Not in the queue yet. The key is new, so that two callers with the same lease exclude each other.
     fn with_shared(lease: &Lease, queue: &Queue) -> Self {
-        let key = queue.key(runtime::random());
-        Self { remover: Some(EntryRemover::new(lease, &key)), key, lease: lease.share(), token: 0 }
+        let key = queue.key(runtime::random() | 1 << 62);
+        Self { loss: None, remover: Some(EntryRemover::new(lease, &key)), key, lease: lease.share(), token: 0 }
     }
 
     fn set_may_arrive_late(&mut self, may_arrive_late: bool) {
         if let Some(remover) = &mut self.remover {
             remover.may_arrive_late = may_arrive_late;
+        }
+    }
+}
+
+impl Drop for LossReport {
+    fn drop(&mut self) {
+        if self.is_noticed.load(Ordering::Relaxed) || self.lease.lost().now_or_never().is_some() {
+            self.lease.store().report(Observation::LockLost);
         }
     }
 }

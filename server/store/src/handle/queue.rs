@@ -21,6 +21,8 @@ use crate::tuning::HANDLE;
 
 /// A key appends a slash, a sign and 16 digits to the name.
 const NAME_BYTES_MAX: usize = quorate_kv::KEY_BYTES_MAX - 18;
+/// A candidate's key is named after its lease, or after a random number with at least this many digits.
+const RANDOM_DIGITS_MIN: usize = 8;
 /// How long a write with an unknown outcome is expected after its entry was given up.
 const LATE_ENTRY_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -165,7 +167,11 @@ impl Queue {
 
     fn is_entry(&self, key: &Entry) -> bool {
         let suffix = &key.key[self.prefix.len()..];
-        key.lease.is_some() && suffix.strip_prefix(b"-").unwrap_or(suffix).iter().all(u8::is_ascii_hexdigit)
+        let digits = suffix.strip_prefix(b"-").unwrap_or(suffix);
+        let Some(LeaseId(lease)) = key.lease else { return false };
+        // `name/b` with a TTL is not a candidate. A lock counts it, because the REST API does.
+        let is_id = digits.len() >= RANDOM_DIGITS_MIN || digits == format!("{:x}", lease.unsigned_abs()).as_bytes();
+        digits.iter().all(u8::is_ascii_hexdigit) && (is_id || !self.is_election)
     }
 
     fn foreign_key(&self, key: &Entry) -> Error {

@@ -33,6 +33,9 @@ pub async fn unrelated_key_fails_a_campaign(store: &Store) -> Result<(), Error> 
     // The candidate has left.
     wait_for_count(store, "a/", 1).await?;
     store.delete("a/b").await?;
+    store.put_with_ttl("a/c", "", LONG).await?;
+    assert_rejected(store.campaign("a", "", LONG).await.err(), "\"a/c\" is not a candidate");
+    store.delete("a/c").await?;
     store.campaign("a", "", LONG).await?.unlock().await
 }
 
