@@ -13,7 +13,9 @@ use std::time::Duration;
 use quorate_store::{Compare, Entry, Error, Event, Json, Mirror, NodeConfig, Op, Store, Txn};
 use serde::{Deserialize, Serialize};
 
+/// The prefix of the jobs that wait or run.
 pub const JOBS: &str = "queue/jobs/";
+/// The prefix of the results.
 pub const RESULTS: &str = "queue/results/";
 /// How long a worker has for an attempt, and how long a result is kept.
 pub const TTL: Duration = Duration::from_secs(10);
@@ -28,7 +30,9 @@ const USAGE: &str = "usage: job_queue member NAME HOST:PORT NAME=HOST:PORT...
 /// The value of a key below [`JOBS`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Job {
+    /// The rest of the key.
     pub name: String,
+    /// What the worker is given.
     pub input: String,
     /// The number of the latest attempt; 0 before the first.
     pub attempt: u32,
@@ -42,8 +46,11 @@ pub type Output = Result<String, String>;
 /// The value of a key below [`RESULTS`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct JobResult {
+    /// The job's name.
     pub name: String,
+    /// The number of the last attempt.
     pub attempt: u32,
+    /// What that attempt has returned.
     pub output: Output,
 }
 
@@ -189,10 +196,12 @@ pub async fn retry<T, F: Future<Output = Result<T, Error>>>(store: &Store, step:
 }
 
 impl Job {
+    /// The key in the store.
     pub fn key(&self) -> String {
         format!("{JOBS}{}", self.name)
     }
 
+    /// Whether an attempt is running, and has missed its deadline.
     pub fn has_expired(&self, now: Duration) -> bool {
         self.deadline.is_some_and(|deadline| deadline <= now)
     }
