@@ -1,17 +1,21 @@
 //! Applications in the simulator: the examples of `quorate-store`, and tests of the harness.
 //!
 //! `SIM_SEEDS=1000` runs more seeds.
-#![allow(clippy::disallowed_macros, reason = "`misuse` tests `select!`, and clippy ignores this anywhere but here")]
 
 #[allow(dead_code, reason = "`main` needs a real process")]
 #[path = "../../../../server/store/examples/discovery.rs"]
 mod discovery;
 #[allow(dead_code, reason = "`main` needs a real process")]
+#[path = "../../../../server/store/examples/job_queue.rs"]
+mod job_queue;
+#[allow(dead_code, reason = "`main` needs a real process")]
 #[path = "../../../../server/store/examples/scheduler.rs"]
 mod scheduler;
 
+mod conformance_test;
 mod discovery_test;
 mod harness;
+mod job_queue_test;
 mod misuse;
 mod output;
 mod remote;
