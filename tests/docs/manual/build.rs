@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 use std::{env, fs};
 
-const PAGES: [&str; 3] = ["tutorials/embedded-store.md", "tutorials/state-machine.md", "how-to/recipes.md"];
+const PAGES: [&str; 4] =
+    ["how-to/connect.md", "tutorials/embedded-store.md", "tutorials/state-machine.md", "how-to/recipes.md"];
 
 fn main() {
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets it"));

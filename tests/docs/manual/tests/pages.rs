@@ -2,6 +2,21 @@
 
 #![deny(dead_code)]
 
+mod connect {
+    include!(concat!(env!("OUT_DIR"), "/connect.rs"));
+
+    #[tokio::test]
+    async fn remote_handle_works_as_documented() -> Result<(), Box<dyn std::error::Error>> {
+        let member = Store::builder(quorate_store::NodeConfig::in_memory("n1")).serve("127.0.0.1:0").start().await?;
+        let remote = connect(member.api_urls(), "secret").await?;
+        remote.put("worker", remote.name()).await?;
+        assert_eq!(member.get("worker").await?.ok_or("no worker")?.value, "worker-7");
+        assert!(matches!(remote.set_quota(1 << 30).await, Err(Error::Rejected(_))));
+        assert!(remote.status().nodes.is_empty() && remote.health().ready.is_err());
+        Ok(member.stop().await?)
+    }
+}
+
 mod embedded_store {
     include!(concat!(env!("OUT_DIR"), "/embedded-store.rs"));
 
@@ -10,9 +25,6 @@ mod embedded_store {
         let store = start(NodeConfig::in_memory("n1"), "127.0.0.1:0").await?;
         read_and_write(&store).await?;
         watch(&store).await?;
-        create_once(&store).await?;
-        assert_eq!(store.get("config/size").await?.ok_or("no size")?.value, "8");
-        assert_eq!(store.get("owner").await?.ok_or("no owner")?.value, "n1");
         Ok(store.stop().await?)
     }
 }
@@ -20,12 +32,32 @@ mod embedded_store {
 mod recipes {
     include!(concat!(env!("OUT_DIR"), "/recipes.rs"));
 
+    fn builder() -> quorate_store::Builder {
+        Store::builder(quorate_store::NodeConfig::in_memory("n1"))
+    }
+
     #[tokio::test]
-    async fn functions_work_as_documented() -> Result<(), Box<dyn std::error::Error>> {
-        let store = Store::builder(quorate_store::NodeConfig::in_memory("n1")).start().await?;
+    async fn recipes_work_on_an_embedded_handle() -> Result<(), Box<dyn std::error::Error>> {
+        follow_recipes(builder().start().await?).await
+    }
+
+    #[tokio::test]
+    async fn recipes_work_on_a_remote_handle() -> Result<(), Box<dyn std::error::Error>> {
+        let member = builder().serve("127.0.0.1:0").start().await?;
+        follow_recipes(Store::connect(member.api_urls()).name("n1").await?).await
+    }
+
+    async fn follow_recipes(store: Store) -> Result<(), Box<dyn std::error::Error>> {
         publish_report(&store).await?;
         lead(&store, "db1:5432").await?;
         assert_eq!(store.list("").await?.entries.len(), 1, "only the report is left");
+        cache(&store).await?;
+
+        store.put("users/ada", r#"{"visits":1,"newer":true}"#).await?;
+        count_visit(&store).await?;
+        let user = store.get("users/ada").await?.ok_or("no user")?;
+        assert_eq!(user.value, r#"{"visits":2,"email":null,"newer":true}"#);
+
         let mut services = store.watch_prefix("services/").await?;
         tokio::select! {
             registered = services.next_event() => assert_eq!(registered?.key(), "services/web/n1"),

@@ -9,8 +9,12 @@ use super::pages::{assert_none, manual, root};
 use super::shell::is_runnable;
 
 /// The pages whose Rust blocks the package `tests/docs/manual` compiles and runs.
-const RUST_PAGES: [&str; 3] =
-    ["docs/src/tutorials/embedded-store.md", "docs/src/tutorials/state-machine.md", "docs/src/how-to/recipes.md"];
+const RUST_PAGES: [&str; 4] = [
+    "docs/src/how-to/connect.md",
+    "docs/src/tutorials/embedded-store.md",
+    "docs/src/tutorials/state-machine.md",
+    "docs/src/how-to/recipes.md",
+];
 
 /// The words that reveal a command in a `text` block.
 const COMMANDS: &str = "$ apt cargo cd curl docker etcdctl etcdutl export git journalctl jq kubectl make mdbook mkdir \

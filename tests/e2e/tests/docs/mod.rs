@@ -6,7 +6,7 @@
 //! | `console` | The same, and each `$ ` command must print the lines below it. |
 //! | `json` | It is one document, or one on each line. |
 //! | `text` | It is output, a diagram or a formula: no line starts like a command. |
-//! | `rust` | The package `tests/docs/manual` runs those of three pages. Others need a marker. |
+//! | `rust` | The package `tests/docs/manual` runs those of four pages. Others need a marker. |
 //!
 //! A marker on the line before a block replaces these rules:
 //!
