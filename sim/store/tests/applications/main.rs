@@ -1,6 +1,7 @@
 //! Applications in the simulator: the examples of `quorate-store`, and tests of the harness.
 //!
 //! `SIM_SEEDS=1000` runs more seeds.
+#![allow(clippy::disallowed_macros, reason = "`misuse` tests `select!`, and clippy ignores this anywhere but here")]
 
 #[allow(dead_code, reason = "`main` needs a real process")]
 #[path = "../../../../server/store/examples/discovery.rs"]
