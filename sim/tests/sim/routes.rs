@@ -16,12 +16,14 @@ use sim::run::record;
 use tower::ServiceExt;
 
 /// What the workload never sends, and why.
-const EXCEPTIONS: [(&str, &str); 5] = [
+const EXCEPTIONS: [(&str, &str); 7] = [
     ("GET /ui", "a static page"),
     ("GET /openapi.json", "a static document, which this test reads"),
     ("GET /cluster/log-level", "the logger belongs to the process, which all simulated nodes share"),
     ("PUT /cluster/log-level", "likewise"),
     ("GET /cluster/metrics", "its sampler runs only in a real process; the tests of the web UI read it"),
+    ("POST /quoratepb.Client/Put", "only the remote handle sends it, which the tests of `quorate-store-sim` run"),
+    ("POST /quoratepb.Client/Txn", "likewise"),
 ];
 
 /// Each run has one of these beside the protocols, so that its rare requests are drawn often enough.

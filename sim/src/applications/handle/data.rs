@@ -74,3 +74,19 @@ pub(super) fn compare_entries<'a>(
     returned.iter().try_for_each(|entry| compare_entry(Some(entry), stored.next()))?;
     stored.next().map_or(Ok(()), |missing| Err(format!("it lacks {}", entry_text(Some(missing)))))
 }
+
+/// A part of a transaction in both forms, and as text.
+pub(super) struct Part<H, M> {
+    pub(super) handle: H,
+    pub(super) model: M,
+    pub(super) text: String,
+}
+
+pub(super) fn compare<T: PartialEq + std::fmt::Display>(
+    what: &str,
+    reported: Option<T>,
+    expected: T,
+) -> Result<(), String> {
+    let wrong = reported.filter(|reported| *reported != expected);
+    wrong.map_or(Ok(()), |reported| Err(format!("it reports {reported} as {what}, instead of {expected}")))
+}

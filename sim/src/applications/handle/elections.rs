@@ -12,8 +12,8 @@ use quorate_store::{Entry, Error};
 
 use super::actor::{Actor, Call, require};
 use super::data::{compare_entry, entry_text, key_value, quoted};
+use super::locks::shared::{self, Method};
 use super::locks::{self, Held, holder};
-use super::shared_leases::{self, Method};
 use super::writes::{Reported, only_if, put};
 
 const PUBLISHED: &str = "the winner of an election publishes its value";
@@ -64,7 +64,7 @@ async fn campaign(actor: &Actor) -> Result<Option<Held>, Error> {
     let value = format!("{} in campaign {}", actor.store.name(), actor.records().serial());
     let name = NAME.into();
     let (call, held) = if !actor.is_final && actor.chance(250) {
-        let held = shared_leases::acquire_held(actor, &name, Method::Campaign { value: &value }).await?;
+        let held = shared::acquire_held(actor, &name, Method::Campaign { value: &value }).await?;
         let Some(held) = held else { return Ok(None) };
         (actor.begin("calls of Lease::campaign", quoted(&value)), held)
     } else {

@@ -19,7 +19,6 @@ mod history;
 mod instance;
 mod keys;
 mod leader_tasks;
-mod lease_ids;
 mod leases;
 mod locks;
 mod members;
@@ -27,9 +26,7 @@ mod mirrors;
 mod ranges;
 mod reads;
 mod records;
-mod revisions;
 mod scans;
-mod shared_leases;
 mod timers;
 mod transactions;
 mod updates;
@@ -132,7 +129,7 @@ const BACKGROUND: &[(ActivitySpec, Background)] = &[
     (LEADER_TASKS, |actor| leader_tasks::lead(actor).boxed()),
     (CLUSTER, |actor| cluster::await_stop(actor).boxed()),
     (MIRRORS, |actor| mirrors::follow(actor).boxed()),
-    (SHARED_LEASES, |actor| shared_leases::contend(actor).boxed()),
+    (SHARED_LEASES, |actor| locks::shared::contend(actor).boxed()),
 ];
 
 /// How long the actors may take after the recovery.

@@ -8,9 +8,7 @@ use model::state::auth::Caller;
 use quorate_store::{Error, Range, RangeResult};
 
 use super::actor::{Actor, Call, any_step, is_unavailable, require};
-use super::data::{compare_entries, key_value};
-use super::transactions::Part;
-use super::writes::compare;
+use super::data::{Part, compare, compare_entries, key_value};
 
 const SELECTS: &str = "a range of the handle has the keys that its bounds and options select";
 

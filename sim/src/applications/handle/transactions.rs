@@ -5,19 +5,12 @@ use model::api::{ByteString, KeyRange};
 use quorate_store::{Compare, Entry, Error, Op, Txn, TxnResult};
 
 use super::actor::Actor;
-use super::data::{entry_text, key_value, quoted};
+use super::data::{Part, entry_text, key_value, quoted};
 use super::ranges;
 use super::writes::{Reported, delete, put};
 
 /// The documented default for the comparisons, and for the operations, of a transaction.
 pub(super) const TXN_OPS_MAX: usize = 128;
-
-/// A part of a transaction in both forms, and as text.
-pub(super) struct Part<H, M> {
-    pub(super) handle: H,
-    pub(super) model: M,
-    pub(super) text: String,
-}
 
 pub(super) type Condition = Part<Compare, spec::Compare>;
 pub(super) type Operation = Part<Op, TxnOp>;

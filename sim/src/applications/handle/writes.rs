@@ -11,7 +11,7 @@ use quorate_check::revision_order::{EXACTLY_ONCE, NOT_APPLIED_INVISIBLE};
 use quorate_store::{Error, RangeResult, TxnResult};
 
 use super::actor::{Actor, Call, any_step, is_unavailable, require};
-use super::data::{UNIQUE_MARK, compare_entries, compare_entry, entry_text, key_value, quoted};
+use super::data::{UNIQUE_MARK, compare, compare_entries, compare_entry, entry_text, key_value, quoted};
 use super::ranges::compare_range;
 use crate::applications::goals;
 
@@ -210,15 +210,6 @@ fn check_result(
 
 fn is_get(range: &Range) -> bool {
     range.range.is_single_key()
-}
-
-pub(super) fn compare<T: PartialEq + std::fmt::Display>(
-    what: &str,
-    reported: Option<T>,
-    expected: T,
-) -> Result<(), String> {
-    let wrong = reported.filter(|reported| *reported != expected);
-    wrong.map_or(Ok(()), |reported| Err(format!("it reports {reported} as {what}, instead of {expected}")))
 }
 
 fn unique_values(txn: &Txn) -> Vec<ByteString> {

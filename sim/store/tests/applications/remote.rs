@@ -1,6 +1,7 @@
 //! Applications as remote clients.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -42,6 +43,54 @@ impl<const IS_FENCED: bool> Application for Writers<IS_FENCED> {
         let names = self.names.lock().expect("no panic");
         if names.iter().eq(["c1", "c2"]) { Ok(()) } else { Err(format!("only {names:?} have written")) }
     }
+}
+
+/// Remote clients write each key once, and record what they are told.
+#[derive(Default)]
+struct Outcomes {
+    /// The versions that each key may have. That of a write in flight or with an unknown outcome is 0 or 1.
+    versions: Mutex<BTreeMap<String, RangeInclusive<u64>>>,
+}
+
+impl Application for Outcomes {
+    const REMOTE_CLIENTS: usize = 2;
+
+    async fn run(&self, store: Store, process: Process) -> Result<(), Error> {
+        while process.is_remote() {
+            let key = format!("k/{}", self.versions.lock().expect("no panic").len());
+            let allow = |versions| _ = self.versions.lock().expect("no panic").insert(key.clone(), versions);
+            allow(0..=1);
+            let written = match process.random(2) {
+                0 => store.put(&key, "").await.map(drop),
+                _ => store.txn(Txn::new().then(Op::put(&key, ""))).await.map(drop),
+            };
+            match written {
+                Ok(()) => allow(1..=1),
+                Err(Error::Unknown(_) | Error::Internal(_)) => {}
+                Err(_) => allow(0..=0),
+            }
+            store.sleep(Duration::from_millis(process.random(100))).await;
+        }
+        Ok(())
+    }
+
+    async fn verify(&self, store: Store) -> Result<(), String> {
+        let allowed = self.versions.lock().expect("no panic").clone();
+        let entries = store.list("k/").await.map_err(|error| error.to_string())?.entries;
+        let stored = BTreeMap::from_iter(entries.iter().map(|entry| (entry.key_str().into_owned(), entry.version)));
+        for (key, versions) in allowed {
+            let version = stored.get(&key).copied().unwrap_or(0);
+            if !versions.contains(&version) {
+                return Err(format!("{key} was written {version} times, and its client expects {versions:?}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn remote_write_is_applied_at_most_once_and_as_reported() {
+    check::<Outcomes>(0..8);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! The activity `leases`: their renewal, their keys, and each way in which they end.
 
+mod ids;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,9 +15,8 @@ use quorate_sim::platform::global_now;
 use quorate_store::{Error, Lease, LeaseId, Op};
 
 use super::actor::{Actor, Call, require, time_text};
-use super::data::quoted;
-use super::lease_ids;
-use super::transactions::{self, Part};
+use super::data::{Part, quoted};
+use super::transactions;
 use super::writes::{Reported, only, put};
 use crate::applications::goals;
 
@@ -48,7 +49,7 @@ pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
         return drop_lease(actor).await;
     }
     if actor.chance(450) {
-        return lease_ids::round(actor).await;
+        return ids::round(actor).await;
     }
     let granted = grant(actor, draw_ttl(actor)).await?;
     let id = granted.lease.id();

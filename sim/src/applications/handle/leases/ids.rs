@@ -9,9 +9,9 @@ use openraft_rt::Instant;
 use quorate::inside::Moment;
 use quorate_store::{Error, Lease, LeaseId, LeaseInfo};
 
-use super::actor::{Actor, Call, any_step, require};
-use super::data::quoted;
-use super::leases::{self, Granted};
+use crate::applications::handle::actor::{Actor, Call, any_step, require};
+use crate::applications::handle::data::quoted;
+use crate::applications::handle::leases::{self, Granted};
 
 const TTL_KEY: &str = "Store::put_with_ttl attaches its key to a lease of its own, with the TTL rounded up to seconds";
 const RENEWS: &str = "a renewal through the handle restarts the TTL, unless the lease has ended";

@@ -1,5 +1,7 @@
 //! The activity `watches`: short watches of all kinds, and one in each process that lasts as long as it can.
 
+mod revisions;
+
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,7 +16,6 @@ use quorate_store::{Error, Event, Watch};
 
 use super::actor::{Actor, Call, any_step, require};
 use super::data::{DATA, OTHER_KEY, compare_entry, entry_text, key_value, quoted};
-use super::revisions;
 use crate::applications::goals;
 
 const NO_GAPS: &str = "a watch of the handle reports the changes in order, with none missing and none twice";

@@ -8,10 +8,10 @@ use model::api::ByteString;
 use model::api::lock::queue_range;
 use quorate_store::{Error, Lease, Lock};
 
-use super::actor::{Actor, Call, require};
-use super::data::quoted;
-use super::leases::{self, ENDLESS_TTL};
-use super::locks::{self, ACQUIRED, Held};
+use crate::applications::handle::actor::{Actor, Call, require};
+use crate::applications::handle::data::quoted;
+use crate::applications::handle::leases::{self, ENDLESS_TTL};
+use crate::applications::handle::locks::{self, ACQUIRED, Held};
 
 const LEAVES: &str = "no entry of a shared lease outlives its holder or its waiter";
 const LEASE_LOST: &str = "a lock on a shared lease reports the loss of the lease only if it is lost";
@@ -21,14 +21,18 @@ const LATE_WRITE_DELAY: Duration = Duration::from_millis(500);
 
 /// How a caller enters a queue.
 #[derive(Clone, Copy)]
-pub(super) enum Method<'a> {
+pub(in crate::applications::handle) enum Method<'a> {
     Lock,
     TryLock,
     Campaign { value: &'a str },
 }
 
 /// Enters a queue that others use too. `None` if the lock is held, or lost at once.
-pub(super) async fn acquire_held(actor: &Actor, name: &ByteString, method: Method<'_>) -> Result<Option<Held>, Error> {
+pub(in crate::applications::handle) async fn acquire_held(
+    actor: &Actor,
+    name: &ByteString,
+    method: Method<'_>,
+) -> Result<Option<Held>, Error> {
     let granted = leases::grant(actor, locks::draw_ttl(actor)).await?;
     let Some(lock) = acquire(actor, &granted.lease, name, method).await? else { return Ok(None) };
     // From here on, only the lock keeps the lease alive.
@@ -40,7 +44,7 @@ pub(super) async fn acquire_held(actor: &Actor, name: &ByteString, method: Metho
 
 /// The activity `shared-leases`: during the faults, the callers of one process contend for a lock of their own. Their
 /// lease never expires, so an entry that one of them leaves behind blocks the last caller.
-pub(super) async fn contend(actor: Actor) {
+pub(in crate::applications::handle) async fn contend(actor: Actor) {
     let name: ByteString = format!("shared-{}", actor.records().serial()).into();
     let _wait = actor.begin_wait(LEAVES, format!("the lock {}, which nobody else holds", quoted(&*name)));
     let lease = loop {
@@ -71,7 +75,7 @@ async fn visit(actor: &Actor, lease: &Lease, name: &ByteString) {
     }
 }
 
-pub(super) async fn unlock(actor: &Actor, name: &ByteString, lock: Lock) -> Result<(), Error> {
+pub(in crate::applications::handle) async fn unlock(actor: &Actor, name: &ByteString, lock: Lock) -> Result<(), Error> {
     let token = lock.token().cast_signed();
     let queue = queue_range(name);
     let mut call = actor.begin("calls of Lock::unlock", format_args!("{}, token {token}", quoted(&**name)));

@@ -7,10 +7,10 @@ use model::api::{ByteString, KeyRange};
 use model::timeline::Timeline;
 use quorate_store::{Change, Changes, Error, Event, Range};
 
-use super::actor::{Actor, require};
-use super::data::{OTHER_KEY, key_value};
-use super::transactions::{self, put_new_value};
-use super::watches::{CATCHES_UP, judge_end};
+use super::{CATCHES_UP, judge_end};
+use crate::applications::handle::actor::{Actor, require};
+use crate::applications::handle::data::{OTHER_KEY, key_value};
+use crate::applications::handle::transactions::{self, put_new_value};
 
 const WHOLE: &str = "a watch of whole revisions reports each with all its changes, and none is missing";
 

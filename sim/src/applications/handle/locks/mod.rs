@@ -1,5 +1,7 @@
 //! The activity `locks`: exclusion, fencing, and each way in which a holder or a waiter leaves.
 
+pub(super) mod shared;
+
 use std::pin::pin;
 use std::time::Duration;
 
@@ -13,11 +15,11 @@ use openraft_rt::Instant;
 use quorate::inside::Moment;
 use quorate_store::{Error, Lock};
 
+use self::shared::Method;
 use super::actor::{Actor, Call, require};
-use super::data::{entry_text, quoted};
+use super::data::{Part, entry_text, quoted};
 use super::leases::{self, ENDLESS_TTL};
-use super::shared_leases::{self, Method};
-use super::transactions::{self, Condition, Part, equals, put_new_value};
+use super::transactions::{self, Condition, equals, put_new_value};
 use crate::applications::goals;
 
 const EXCLUSIVE: &str = "the handle grants a lock only to the first in its queue";
@@ -61,7 +63,7 @@ pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
         3..7 => try_lock(actor, &name, ttl).await?,
         7..9 => actor.store.timeout(actor.duration(500), lock(actor, &name, ttl)).await.transpose()?,
         9 => Some(lock(actor, &"n".repeat(NAME_BYTES_MAX).into(), ttl).await?),
-        10..13 => shared_leases::acquire_held(actor, &name, actor.one_of(&[Method::Lock, Method::TryLock])).await?,
+        10..13 => shared::acquire_held(actor, &name, actor.one_of(&[Method::Lock, Method::TryLock])).await?,
         _ => Some(lock(actor, &name, ttl).await?),
     };
     let Some(held) = held else { return Ok(()) };
@@ -215,7 +217,7 @@ impl Held {
     /// Releases the lock, drops it, or lets somebody else take it away.
     pub(super) async fn leave(self, actor: &Actor) -> Result<(), Error> {
         match actor.below(10) {
-            0..3 if self.has_shared_lease => shared_leases::unlock(actor, &self.name, self.lock).await,
+            0..3 if self.has_shared_lease => shared::unlock(actor, &self.name, self.lock).await,
             0..3 => {
                 let call = actor.begin("calls of Lock::unlock", quoted(&*self.key));
                 let id = self.lock.lease().id();
