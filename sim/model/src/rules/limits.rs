@@ -8,13 +8,12 @@ use quorate_check::log_order::FOLLOWS;
 
 use super::Run;
 use crate::api::kv::{Delete, Format, KvRequest, KvResponse, Operand, Set, Txn, TxnOp};
-use crate::api::lock::{LockRequest, entry_key};
 use crate::api::{KeyRange, Rejection, Request, Response};
 use crate::call::{Call, Outcome, Protocol};
 use crate::coverage::{Coverage, Goal, PROBE};
 use crate::environment::NodeOptions;
 use crate::log::{Entry, ModelCommand};
-use crate::state::locks::delete_if_created;
+use crate::state::locks::largest_write;
 use crate::state::settings::ops_needed;
 use crate::state::work::parts;
 use crate::state::{HISTORY_VERSION, KEY_BYTES_MAX, State};
@@ -87,10 +86,10 @@ pub(super) fn may_reject(run: &Run<'_>, call: &Call) -> bool {
     if matches!(call.request, Request::Lock(_)) && call.outcome == Outcome::Rejected(Rejection::UnsupportedVersion) {
         return run.timeline.steps[*run.timeline.window(call).start()].context.version < HISTORY_VERSION;
     }
-    if let Request::Lock(LockRequest::Release { name, token }) = &call.request {
-        // The client does not know the holder's key. This lease gives the longest one.
-        let release = delete_if_created(&entry_key(name, i64::MIN), *token);
-        let may_exceed = exceeds_size(&release, &run.environment.node(call.node), true);
+    if let Request::Lock(request) = &call.request
+        && let Some(write) = largest_write(request)
+    {
+        let may_exceed = exceeds_size(&write, &run.environment.node(call.node), true);
         return may_exceed && call.outcome == Outcome::Rejected(Rejection::TooLarge);
     }
     let (Request::Kv(request), Outcome::Rejected(rejection)) = (&call.request, &call.outcome) else { return false };
@@ -233,7 +232,9 @@ fn is_large(response: &KvResponse) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::ByteString;
     use crate::api::kv::Range;
+    use crate::api::lock::{LeaderKey, LockRequest, entry_key};
     use crate::api::settings::Limits;
     use crate::testing::{TestRun, put};
 
@@ -274,11 +275,15 @@ mod tests {
     #[test]
     fn the_request_limit_applies_to_the_release_of_a_lock() {
         for (name_bytes, violated) in [(2_000, None), (1_000, Some(FOLLOWS))] {
-            let mut run = TestRun::new();
-            run.environment.nodes.insert(1, NodeOptions { request_bytes_max: 4_000, ..NodeOptions::default() });
-            let release = LockRequest::Release { name: "k".repeat(name_bytes).into(), token: 8 };
-            run.call_with(Request::Lock(release), Outcome::Rejected(Rejection::TooLarge));
-            assert_eq!(run.violated(), violated);
+            let name: ByteString = "k".repeat(name_bytes).into();
+            let leader = Some(LeaderKey { name: name.clone(), key: entry_key(&name, 1), rev: 8, lease: 1 });
+            let proclaim = LockRequest::Proclaim { leader: leader.clone(), value: "v".into() };
+            for request in [LockRequest::Release { name, token: 8 }, LockRequest::Resign { leader }, proclaim] {
+                let mut run = TestRun::new();
+                run.environment.nodes.insert(1, NodeOptions { request_bytes_max: 4_000, ..NodeOptions::default() });
+                run.call_with(Request::Lock(request), Outcome::Rejected(Rejection::TooLarge));
+                assert_eq!(run.violated(), violated);
+            }
         }
     }
 

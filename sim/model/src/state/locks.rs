@@ -41,9 +41,8 @@ impl State {
                 LockResponse::Done { revision: self.mvcc.revision }
             }
             LockRequest::Proclaim { leader, value } => {
-                let LeaderKey { key, rev, lease, .. } = leader.as_ref().ok_or(Rejection::NoLeaderKey)?;
-                let put = Put { key: key.clone(), value: value.clone(), lease: *lease, ..Put::default() };
-                run(self, if_created(key, *rev, TxnOp::Put(put)))?.then_some(()).ok_or(Rejection::NotInQueue)?;
+                let leader = leader.as_ref().ok_or(Rejection::NoLeaderKey)?;
+                run(self, proclamation(leader, value))?.then_some(()).ok_or(Rejection::NotInQueue)?;
                 LockResponse::Done { revision: self.mvcc.revision }
             }
             LockRequest::Resign { leader } => {
@@ -74,6 +73,23 @@ impl State {
     }
 }
 
+/// The largest write that a request for an existing entry can make.
+pub(crate) fn largest_write(request: &LockRequest) -> Option<KvRequest> {
+    match request {
+        LockRequest::Unlock { key } => Some(KvRequest::Delete(delete(key))),
+        LockRequest::Proclaim { leader, value } => Some(proclamation(leader.as_ref()?, value)),
+        LockRequest::Resign { leader } => leader.as_ref().map(|leader| delete_if_created(&leader.key, leader.rev)),
+        // The client does not know the holder's key. This lease gives the longest one.
+        LockRequest::Release { name, token } => Some(delete_if_created(&entry_key(name, i64::MIN), *token)),
+        _ => None,
+    }
+}
+
+fn proclamation(LeaderKey { key, rev, lease, .. }: &LeaderKey, value: &ByteString) -> KvRequest {
+    let put = Put { key: key.clone(), value: value.clone(), lease: *lease, ..Put::default() };
+    if_created(key, *rev, TxnOp::Put(put))
+}
+
 pub(crate) fn read_queue(name: &ByteString) -> KvRequest {
     KvRequest::Range(Range { range: queue_range(name), count_only: true, ..Range::default() })
 }
@@ -83,7 +99,7 @@ pub fn if_created(key: &ByteString, revision: i64, op: TxnOp) -> KvRequest {
     KvRequest::Txn(Txn { compare: vec![is_created_at(key, revision)], success: vec![op], failure: Vec::new() })
 }
 
-pub(crate) fn delete_if_created(key: &ByteString, revision: i64) -> KvRequest {
+fn delete_if_created(key: &ByteString, revision: i64) -> KvRequest {
     if_created(key, revision, TxnOp::Delete(delete(key)))
 }
 
