@@ -19,7 +19,6 @@ use super::blocking::{BlockingBucket, is_valid_name};
 use super::cancellation::{CancelOnDrop, Cancellation, cancelled};
 use super::encryption::Encryption;
 use crate::platform::bucket::{Bucket, ListingPage, ObjectBody};
-use crate::tokio::disk::lower_thread_priority;
 
 /// The capacity of the channel between a future and its thread.
 const PIECES_IN_FLIGHT: usize = 4;
@@ -161,8 +160,6 @@ impl BucketParts {
         mut body: mpsc::Receiver<BodyMessage>,
         cancellation: &Cancellation,
     ) -> io::Result<()> {
-        // Encryption and checksums take most of the CPU time of archiving, and no client waits for them.
-        lower_thread_priority();
         check_name(name)?;
         let mut object = self.storage.put(name, cancellation)?;
         self.encryption.encrypt(&mut object, |writer| {

@@ -198,11 +198,6 @@ fn cannot_be_synced(error: &io::Error) -> bool {
     Errno::from_io_error(error).is_some_and(|e| not_writable.contains(&e) || os::SYNC_UNSUPPORTED.contains(&e))
 }
 
-/// Lets the calling thread yield the CPU to those on the path of a request.
-pub(super) fn lower_thread_priority() {
-    os::lower_thread_priority();
-}
-
 impl Disk for RealDisk {
     type File = RealFile;
     type Wake = Unpark;
@@ -323,7 +318,7 @@ impl Disk for RealDisk {
         let urgent = URGENT.contains(&name);
         let prepare = move || {
             if !urgent {
-                lower_thread_priority();
+                os::lower_thread_priority();
             }
         };
         worker::start(name, prepare, worker)
