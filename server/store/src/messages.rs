@@ -10,6 +10,8 @@ use quorate_kv::{Alarm, json_message};
 
 /// Quorate's own gRPC service. A health check for this name tells a client whether the server has it.
 pub(crate) const CLIENT_SERVICE: &str = "quoratepb.Client";
+/// The text with which that service refuses a write because of its key.
+pub(crate) const IDEMPOTENCY_CACHE_FULL: &str = "the idempotency cache is full; try again later, or without a key";
 /// The field of the idempotency key, far above those of etcd's messages.
 const KEY_FIELD: u32 = 1_000;
 

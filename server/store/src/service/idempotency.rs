@@ -21,7 +21,10 @@ pub(crate) struct Idempotency(Option<Arc<IdempotencyKey>>);
 struct IdempotencyKey {
     key: Bytes,
     fingerprint: Bytes,
+    /// Whether a handle has drawn the key, so that no other user can know it.
+    is_random: bool,
     is_replayed: AtomicBool,
+    is_cache_full: AtomicBool,
 }
 
 impl Idempotency {
@@ -30,9 +33,12 @@ impl Idempotency {
 
     /// Two requests with the same `key` are identical if all their `parts` are.
     pub(crate) fn new<'a>(key: &[u8], parts: impl IntoIterator<Item = &'a [u8]>) -> Self {
-        let key = hash([key]);
-        let fingerprint = hash(parts);
-        Self(Some(Arc::new(IdempotencyKey { key, fingerprint, is_replayed: AtomicBool::new(false) })))
+        Self(Some(Arc::new(IdempotencyKey::new(key, hash(parts)))))
+    }
+
+    /// For a key that a handle has drawn for one write, so the fingerprint need not cover the request.
+    pub(crate) fn random(key: &[u8], method: &str) -> Self {
+        Self(Some(Arc::new(IdempotencyKey { is_random: true, ..IdempotencyKey::new(key, hash([method.as_bytes()])) })))
     }
 
     /// An id that all retries of the request share, and no other request has.
@@ -55,11 +61,17 @@ impl Idempotency {
         self.0.as_ref().is_some_and(|inner| inner.is_replayed.load(Ordering::Relaxed))
     }
 
+    /// Whether the write was rejected because the cache has no room for its key.
+    pub(crate) fn is_cache_full(&self) -> bool {
+        self.0.as_ref().is_some_and(|inner| inner.is_cache_full.load(Ordering::Relaxed))
+    }
+
     /// Wraps an encoded command for proposal.
     pub(super) fn wrap(&self, write: Bytes, choice: i64, caller: &Caller) -> Bytes {
         let Some(inner) = &self.0 else { return write };
         let key = inner.key_of(caller);
-        quorate_kv::IdempotentCommand { key, fingerprint: inner.fingerprint.clone(), choice, write }.into_command()
+        let fingerprint = inner.fingerprint_of(caller);
+        quorate_kv::IdempotentCommand { key, fingerprint, choice, write }.into_command()
     }
 
     /// Extracts the response and the choice of the first attempt from the state machine's response.
@@ -68,7 +80,10 @@ impl Idempotency {
         match IdempotentResponse::from_response(&response)? {
             IdempotentResponse::First(response) => Ok((response, choice)),
             IdempotentResponse::Reused(()) => Err(IdempotencyError::KeyReused.into()),
-            IdempotentResponse::Full(()) => Err(Error::NotApplied(Reason::Overloaded)),
+            IdempotentResponse::Full(()) => {
+                inner.is_cache_full.store(true, Ordering::Relaxed);
+                Err(Error::NotApplied(Reason::Overloaded))
+            }
             IdempotentResponse::Repeated(CachedResponse { choice, answer: response, is_cut }) => {
                 inner.is_replayed.store(true, Ordering::Relaxed);
                 if !is_cut {
@@ -83,10 +98,30 @@ impl Idempotency {
 }
 
 impl IdempotencyKey {
-    /// Idempotency keys are scoped to the user.
-    fn key_of(&self, caller: &Caller) -> Bytes {
-        caller.name().map_or_else(|| self.key.clone(), |user| hash([&self.key, user.as_bytes()]))
+    fn new(key: &[u8], fingerprint: Bytes) -> Self {
+        Self {
+            key: hash([key]),
+            fingerprint,
+            is_random: false,
+            is_replayed: AtomicBool::new(false),
+            is_cache_full: AtomicBool::new(false),
+        }
     }
+
+    /// A key that a client has chosen is scoped to its user. A random key is not, so that a retry finds its record
+    /// although authentication was enabled or disabled meanwhile.
+    fn key_of(&self, caller: &Caller) -> Bytes {
+        if self.is_random { self.key.clone() } else { scoped(&self.key, caller) }
+    }
+
+    /// No user may get the cached response of another.
+    fn fingerprint_of(&self, caller: &Caller) -> Bytes {
+        if self.is_random { scoped(&self.fingerprint, caller) } else { self.fingerprint.clone() }
+    }
+}
+
+fn scoped(id: &Bytes, caller: &Caller) -> Bytes {
+    caller.name().map_or_else(|| id.clone(), |user| hash([id, user.as_bytes()]))
 }
 
 fn hash<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Bytes {

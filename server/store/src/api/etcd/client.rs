@@ -6,16 +6,19 @@ use quorate_kv::api::{PutRequest, TxnRequest};
 use super::kv::put;
 use super::messages::{Empty, Keyed, TimeResponse};
 use super::routes::GrpcRoutes;
-use crate::service::{Authz, Idempotency};
+use crate::messages::IDEMPOTENCY_CACHE_FULL;
+use crate::service::{Authz, Error, Idempotency};
 
 pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
     routes
         .service("quoratepb.Client")
         .unary("Put", &[], Authz::Permission, |store, Keyed::<PutRequest> { request, key }| async move {
-            put(store, request, &idempotency(&key, "Put")).await
+            let idempotency = idempotency(&key, "Put");
+            put(store, request, &idempotency).await.map_err(|error| name_full_cache(error, &idempotency))
         })
         .unary("Txn", &[], Authz::Permission, |store, Keyed::<TxnRequest> { request, key }| async move {
-            store.idempotent_txn(request, &idempotency(&key, "Txn")).await
+            let idempotency = idempotency(&key, "Txn");
+            store.idempotent_txn(request, &idempotency).await.map_err(|error| name_full_cache(error, &idempotency))
         })
         .unary("Time", &[], Authz::Permission, |store, Empty {}| async move {
             let nanos = store.cluster_time().await?.as_nanos();
@@ -23,7 +26,11 @@ pub(super) fn add(routes: GrpcRoutes) -> GrpcRoutes {
         })
 }
 
-/// The handle draws a key for each write, so the fingerprint need not cover the request.
 fn idempotency(key: &Bytes, method: &str) -> Idempotency {
-    if key.is_empty() { Idempotency::default() } else { Idempotency::new(key, [method.as_bytes()]) }
+    if key.is_empty() { Idempotency::default() } else { Idempotency::random(key, method) }
+}
+
+/// The handle continues without keys after this error, and waits after any other overload.
+fn name_full_cache(error: Error, idempotency: &Idempotency) -> Error {
+    if idempotency.is_cache_full() { Error::NotReady(IDEMPOTENCY_CACHE_FULL.to_owned()) } else { error }
 }

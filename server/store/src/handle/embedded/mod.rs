@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
-use quorate::{Bytes, Consistency, Reason, StopError};
+use quorate::{Bytes, Consistency, StopError};
 use quorate_kv::api::{KeyValue, PutRequest, RangeRequest, RangeResponse, TxnRequest, TxnResponse};
 use quorate_kv::{KvError, ListPage, Listing};
 
@@ -113,10 +113,9 @@ impl Backend for Embedded {
             });
         };
         pending(&self.service, async move {
-            let idempotency = Idempotency::new(key.id(), []);
+            let idempotency = Idempotency::random(key.id(), "Txn");
             match self.service.idempotent_txn(request.clone(), &idempotency).await {
-                // The idempotency records may be full.
-                Err(Error::NotApplied(Reason::Overloaded)) if !key.protects() => self.service.txn(request).await,
+                Err(_) if idempotency.is_cache_full() && !key.protects() => self.service.txn(request).await,
                 Err(error @ Error::Unknown(_)) => {
                     key.set_protects(true);
                     Err(error)
