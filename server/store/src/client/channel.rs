@@ -1,7 +1,8 @@
 //! One connection at a time to any endpoint, and the retries of a request.
 //!
 //! Every fault has the same remedy: the connection is replaced. The new one goes to the next endpoint, or for an
-//! expired token to the same. Calls on the old connection continue for as long as it works.
+//! expired token or a full connection to the same. Calls on the old connection continue for as long as it
+//! works.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -130,6 +131,7 @@ impl Channel {
         let started = runtime::now();
         let mut pause = PAUSE_MIN;
         let mut refusals = 0;
+        let mut first_connection = None;
         loop {
             let attempted = runtime::now();
             let failure = match self.connection().await {
@@ -143,6 +145,7 @@ impl Channel {
                         Err(failure) => failure,
                     };
                     self.recover(&connection, failure.remedy);
+                    first_connection.get_or_insert(connection);
                     failure
                 }
             };
@@ -159,6 +162,10 @@ impl Channel {
                 let now = runtime::now();
                 let next_end = runtime::between(started, now) + pause + runtime::between(attempted, now) * 5 / 4;
                 if refusals >= self.settings.endpoints.len() && next_end > self.settings.request_timeout {
+                    // If that member has been overloaded all the time, another may not be.
+                    if let Some(connection) = &first_connection {
+                        self.recover(connection, Remedy::FailOver);
+                    }
                     return Err(failure.error);
                 }
             }

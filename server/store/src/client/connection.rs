@@ -40,6 +40,8 @@ pub(super) struct Rpc {
     path: &'static str,
     /// Whether a member without a leader refuses the call, so that the client turns to another.
     needs_leader: bool,
+    /// Whether the method takes a stream of requests.
+    is_duplex: bool,
 }
 
 pub(super) struct Connection {
@@ -49,6 +51,8 @@ pub(super) struct Connection {
     peer: Arc<Peer>,
     token: OnceLock<HeaderValue>,
     is_quorate: AtomicBool,
+    /// Each [`OpenCall`] has a reference, by which they are counted.
+    open_calls: Arc<()>,
 }
 
 /// A stream that notes whether anything has arrived.
@@ -61,15 +65,20 @@ struct Monitored {
 pub(super) struct OpenCall {
     pub(super) call: Call,
     pub(super) connection: Arc<Connection>,
+    _counted: Arc<()>,
 }
 
 impl Rpc {
     pub(super) const fn new(path: &'static str) -> Self {
-        Self { path, needs_leader: true }
+        Self { path, needs_leader: true, is_duplex: false }
     }
 
     pub(super) const fn without_leader(path: &'static str) -> Self {
-        Self { path, needs_leader: false }
+        Self { needs_leader: false, ..Self::new(path) }
+    }
+
+    pub(super) const fn duplex(path: &'static str) -> Self {
+        Self { is_duplex: true, ..Self::new(path) }
     }
 }
 
@@ -96,6 +105,7 @@ impl Connection {
             peer: Arc::new(Peer { address, has_user }),
             token: OnceLock::new(),
             is_quorate: AtomicBool::new(false),
+            open_calls: Arc::default(),
         });
         let monitor = monitor(Arc::downgrade(&connection), has_received, failover_timeout);
         runtime::spawn(Box::pin(async move { drop(unless(driver, monitor).await) }));
@@ -119,7 +129,9 @@ impl Connection {
     }
 
     pub(super) async fn authenticate(&self, user: &NameAndPassword) -> Result<(), Failure> {
-        let token = match self.unary::<AuthenticateResponse>(AUTHENTICATE, frame(user)).await {
+        // Quorate authenticates without a leader, so that stale reads continue.
+        let rpc = Rpc { needs_leader: !self.is_quorate(), ..AUTHENTICATE };
+        let token = match self.unary::<AuthenticateResponse>(rpc, frame(user)).await {
             Ok(response) => response.token,
             Err(failure) if failure.says("authentication is not enabled") => return Ok(()),
             Err(failure) => return Err(failure),
@@ -136,21 +148,32 @@ impl Connection {
     }
 
     pub(super) async fn unary<A: Message + Default>(&self, rpc: Rpc, request: Bytes) -> Result<A, Failure> {
-        let mut call = self.start(rpc).await?;
+        let mut head = self.head(rpc);
+        if rpc.is_duplex {
+            // This tells Quorate that the call is short, so it does not compete with watches for memory.
+            head.headers_mut().insert(http::header::CONTENT_LENGTH, request.len().into());
+        }
+        let mut call = self.start(head).await?;
         call.send(request, true);
         call.response().await
     }
 
     pub(super) async fn streaming(self: Arc<Self>, rpc: Rpc) -> Result<OpenCall, Failure> {
-        Ok(OpenCall { call: self.start(rpc).await?, connection: self })
+        let counted = self.open_calls.clone();
+        let open_calls = Arc::strong_count(&counted) - 1;
+        // Calls that never end get half of the server's limit. At the limit, all other requests would wait for ever.
+        if open_calls > self.sender.current_max_send_streams().div_ceil(2) {
+            return Err(Failure::connection_full());
+        }
+        Ok(OpenCall { call: self.start(self.head(rpc)).await?, connection: self, _counted: counted })
     }
 
-    async fn start(&self, rpc: Rpc) -> Result<Call, Failure> {
+    async fn start(&self, head: Request<()>) -> Result<Call, Failure> {
         // It counts as a call while it waits for the server's limit on streams.
         let peer = self.peer.clone();
         let unsent = |error: h2::Error| Failure::unsent(format!("{}: {error}", self.peer.address));
         let mut sender = self.sender.clone().ready().await.map_err(unsent)?;
-        let (response, requests) = sender.send_request(self.head(rpc), false).map_err(unsent)?;
+        let (response, requests) = sender.send_request(head, false).map_err(unsent)?;
         Ok(Call::new(requests, response, peer))
     }
 

@@ -6,6 +6,7 @@
 use quorate_core::wire::Reason;
 
 use crate::handle::Error;
+use crate::messages::IDEMPOTENCY_CACHE_FULL;
 
 /// gRPC's status codes.
 pub(super) mod code {
@@ -23,6 +24,8 @@ pub(super) mod code {
 
 /// The text of a request without a token, in a cluster with authentication.
 const ANONYMOUS: &str = "user name is empty";
+/// How the texts begin with which a server asks a client to wait.
+const OVERLOADS: [&str; 4] = ["too many requests", "too many logins", "too many watchers", "the node is busy"];
 
 /// The failure of one attempt.
 #[derive(Clone, Debug)]
@@ -40,8 +43,8 @@ pub(super) struct Failure {
 pub(super) enum Remedy {
     /// The connection is fine.
     None,
-    /// A new connection to the same endpoint gets a new token.
-    Authenticate,
+    /// A new connection to the same endpoint gets a new token, and has room for more watches.
+    Reconnect,
     FailOver,
 }
 
@@ -56,6 +59,11 @@ impl Failure {
         Self::transient(Error::Unknown(Reason::Unreachable(why)), Remedy::FailOver)
     }
 
+    /// The connection has no room for another watch.
+    pub(super) fn connection_full() -> Self {
+        Self::transient(Error::NotApplied(Reason::Overloaded), Remedy::Reconnect)
+    }
+
     pub(super) fn of_status(code: u8, text: &str, has_user: bool) -> Self {
         Self { code: Some(code), ..Self::classify(code, text, has_user) }
     }
@@ -63,6 +71,12 @@ impl Failure {
     /// Whether the server has rejected the request with a text that contains `part`.
     pub(super) fn says(&self, part: &str) -> bool {
         matches!(&self.error, Error::Rejected(text) if text.contains(part))
+    }
+
+    /// Whether the server has refused the write only because of its idempotency key.
+    pub(super) fn refuses_key(&self) -> bool {
+        let is_full = matches!(&self.error, Error::NotApplied(Reason::NotReady(why)) if why == IDEMPOTENCY_CACHE_FULL);
+        is_full || self.code == Some(code::UNIMPLEMENTED)
     }
 
     pub(super) fn may_be_applied(&self) -> bool {
@@ -81,19 +95,21 @@ impl Failure {
             || has("invalid auth token")
             || has("revision of auth store is old")
         {
-            return not_applied(Reason::NotReady(format!("the token is not accepted: {text}")), Remedy::Authenticate);
+            return not_applied(Reason::NotReady(format!("the token is not accepted: {text}")), Remedy::Reconnect);
         }
         match text {
             "no leader" | "raft proposal dropped" => return not_applied(Reason::NoLeader, Remedy::FailOver),
             "rpc not supported for learner" | "not capable" => {
                 return not_applied(Reason::NotReady(text.to_owned()), Remedy::FailOver);
             }
-            "too many requests" => return not_applied(Reason::Overloaded, Remedy::None),
+            IDEMPOTENCY_CACHE_FULL => return not_applied(Reason::NotReady(text.to_owned()), Remedy::None),
             "requested lease not found" => return Error::LeaseExpired.into(),
             "mvcc: database space exceeded" => return Error::QuotaExceeded.into(),
             // The caller asks where the history begins.
             "mvcc: required revision has been compacted" => return Error::Compacted { oldest: 0 }.into(),
-            _ if has("too many logins") => return not_applied(Reason::Overloaded, Remedy::None),
+            _ if OVERLOADS.iter().any(|start| text.starts_with(start)) => {
+                return not_applied(Reason::Overloaded, Remedy::None);
+            }
             _ => {}
         }
         if let Some(error) = response_too_large(text) {
@@ -140,4 +156,12 @@ fn only_known_refusals_count_as_not_applied() {
     assert!(!is_unknown(code::UNKNOWN, "raft proposal dropped"));
     let applied = Failure::of_status(9, "etcdserver: the write was applied at revision 12, but its response", true);
     assert!(matches!(applied.error, Error::ResponseTooLarge { revision: 12, succeeded: None }));
+}
+
+#[test]
+fn only_a_full_cache_switches_keys_off() {
+    let refuses_key =
+        |text: &str| Failure::of_status(code::UNAVAILABLE, &format!("etcdserver: {text}"), true).refuses_key();
+    assert!(refuses_key(IDEMPOTENCY_CACHE_FULL));
+    assert!(!OVERLOADS.into_iter().any(refuses_key));
 }

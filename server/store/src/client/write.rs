@@ -13,7 +13,7 @@ use quorate_core::wire::Reason;
 use super::call::frame;
 use super::channel::Channel;
 use super::connection::{Connection, Rpc};
-use super::failure::{Failure, code};
+use super::failure::Failure;
 use crate::handle::backend::WriteKey;
 use crate::handle::{Error, locked};
 use crate::messages::Keyed;
@@ -81,8 +81,7 @@ impl Writer {
                 Err(failure) => failure,
             };
             write.key.set_protects(failure.may_be_applied());
-            let is_overloaded = matches!(failure.error, Error::NotApplied(Reason::Overloaded));
-            if !is_overloaded && failure.code != Some(code::UNIMPLEMENTED) {
+            if !failure.refuses_key() {
                 return Err(failure);
             }
             *locked(&self.refused_at) = Some(runtime::now());

@@ -61,7 +61,9 @@ impl CallInfo {
         let long_lived = Self { is_long_lived: true, ..unary };
         match method.unwrap_or(path) {
             // With a known length, no further renewals follow.
-            "lease/keepalive" if headers.contains_key(header::CONTENT_LENGTH) => {
+            "lease/keepalive" | "/etcdserverpb.Lease/LeaseKeepAlive"
+                if headers.contains_key(header::CONTENT_LENGTH) =>
+            {
                 Self { is_duplex: true, is_keep_alive: true, ..unary }
             }
             "lease/keepalive" | "/etcdserverpb.Lease/LeaseKeepAlive" => {

@@ -53,7 +53,7 @@ async fn stays_within_its_permission(store: &Store) -> Result<(), Error> {
     Ok(())
 }
 
-struct Admin<'a> {
+pub struct Admin<'a> {
     url: &'a str,
     /// Has the token of root, once there is one.
     headers: String,
@@ -61,7 +61,7 @@ struct Admin<'a> {
 
 impl<'a> Admin<'a> {
     /// The user `ann` may read and write `app/`.
-    async fn enable_authentication(url: &'a str) -> Self {
+    pub async fn enable_authentication(url: &'a str) -> Self {
         let admin = Self { url, headers: String::new() };
         let [key, range_end] = ["app/", "app0"].map(|key| BASE64_STANDARD.encode(key));
         let permission = json!({"permType": "READWRITE", "key": key, "range_end": range_end});

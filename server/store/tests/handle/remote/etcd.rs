@@ -3,9 +3,10 @@
 use std::process::Command;
 
 use futures_util::TryStreamExt;
-use quorate_store::{Error, Range, Store};
+use futures_util::future::try_join_all;
+use quorate_store::{Error, Range, Store, Watch};
 
-use super::etcd_cluster::{EtcdCluster, Shape};
+use super::etcd_cluster::{EtcdCluster, STREAMS_MAX, Shape};
 use super::failover::Failover;
 use super::faults::Network;
 use super::{auth, tls};
@@ -104,6 +105,21 @@ async fn etcdctl_and_the_handle_exclude_each_other() -> Result<(), Error> {
     assert!(store.try_lock("l", LONG).await?.is_none());
     interrupt(&etcdctl);
     within(store.lock("l", LONG)).await?.unlock().await
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn watches_beyond_the_limit_of_a_connection_block_nothing() -> Result<(), Error> {
+    let Some(etcd) = EtcdCluster::start(88, Shape::Single).await else { return Ok(()) };
+    let store = Store::connect(&etcd.urls).await?;
+    let before = store.revision().await?;
+    let mut watches = Vec::from_iter((0..3 * STREAMS_MAX).map(|_| store.watch_after("a", before)));
+    for _ in 0..2 {
+        let revision = store.put("a", "").await?;
+        let events = within(try_join_all(watches.iter_mut().map(Watch::next_event))).await?;
+        assert!(events.iter().all(|event| event.revision() == revision));
+    }
+    Ok(())
 }
 
 async fn wait_for_count(store: &Store, prefix: &str, count: u64) {

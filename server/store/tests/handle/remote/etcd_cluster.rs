@@ -13,6 +13,8 @@ use crate::{free_addresses, within};
 
 /// Names the folder with `etcd` and `etcdctl`.
 const BINARIES_VARIABLE: &str = "HANDLE_ETCD";
+/// The calls that one connection may have. Many proxies have this limit.
+pub const STREAMS_MAX: usize = 100;
 
 pub struct EtcdCluster {
     pub urls: Vec<String>,
@@ -82,6 +84,7 @@ impl EtcdCluster {
         command.args(["--listen-peer-urls", &peers[index], "--initial-advertise-peer-urls", &peers[index]]);
         command.args(["--listen-client-urls", &self.urls[index], "--advertise-client-urls", &self.urls[index]]);
         command.args(["--unsafe-no-fsync", "--bcrypt-cost", "4", "--log-level", "fatal"]);
+        command.args(["--max-concurrent-streams", &STREAMS_MAX.to_string()]);
         if let Some(files) = &self.certificates {
             command.arg("--cert-file").arg(files.path("server")).arg("--key-file").arg(files.path("server-key"));
             command.arg("--trusted-ca-file").arg(files.path("ca")).arg("--client-cert-auth");

@@ -6,6 +6,7 @@ mod etcd;
 mod etcd_cluster;
 mod failover;
 mod faults;
+mod overload;
 mod proxy;
 mod quorate;
 mod tls;

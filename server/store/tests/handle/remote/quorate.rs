@@ -6,11 +6,12 @@ use quorate_store::{Builder, Error, NodeConfig, Reason, Store, TlsFiles};
 
 use super::failover::Failover;
 use super::faults::Network;
+use super::proxy::{Loss, Proxy};
 use super::tls::Certificates;
 use super::{auth, tls};
 use crate::conformance::Server;
 use crate::tasks::stop_releases_the_locks_of_tasks;
-use crate::{assert_conforms, eventually, within};
+use crate::{LONG, assert_conforms, eventually, within};
 
 #[tokio::test]
 async fn remote_handle_conforms() -> Result<(), Error> {
@@ -44,17 +45,20 @@ async fn client_leaves_a_black_hole() -> Result<(), Error> {
 #[tokio::test]
 async fn write_without_a_quorum_is_not_applied() -> Result<(), Error> {
     let nodes = cluster().await;
-    nodes[0].put("a", "1").await?;
+    nodes[0].put("app/a", "1").await?;
+    auth::Admin::enable_authentication(&nodes[0].api_urls()[0]).await;
     // The node waits 2 s for a leader before it refuses a request.
-    let client = Store::connect(nodes[0].api_urls()).request_timeout(Duration::from_millis(3900)).await?;
-    client.get("a").await?;
+    let connect = Store::connect(nodes[0].api_urls()).request_timeout(Duration::from_millis(3900));
+    // With a user, each new connection begins with an authentication, which must not need a leader.
+    let client = connect.user("ann", "secret").await?;
+    client.get("app/a").await?;
     for node in &nodes[1..] {
         node.stop().await.expect("it stops");
     }
-    eventually(async || matches!(client.get("a").await, Err(Error::NotApplied(Reason::NoLeader)))).await;
-    let put = client.put("a", "2").await;
+    eventually(async || matches!(client.get("app/a").await, Err(Error::NotApplied(Reason::NoLeader)))).await;
+    let put = client.put("app/a", "2").await;
     assert!(matches!(put, Err(Error::NotApplied(Reason::NoLeader))), "{put:?}");
-    assert_eq!(client.stale().get("a").await?.expect("it exists").value, "1");
+    assert_eq!(client.stale().get("app/a").await?.expect("it exists").value, "1");
     Ok(())
 }
 
@@ -71,6 +75,24 @@ async fn client_authenticates_and_renews_its_token() -> Result<(), Error> {
 }
 
 #[tokio::test]
+async fn write_is_not_repeated_when_authentication_is_enabled_before_its_retry() -> Result<(), Error> {
+    let node = single(builder()).await;
+    let url = &node.api_urls()[0];
+    let proxy = Proxy::start(url).await;
+    let client = Store::connect([&proxy.url]).user("ann", "secret").failover_timeout(LONG).await?;
+    proxy.lose(Loss::Responses);
+    let enable = async {
+        eventually(async || node.get("app/a").await.expect("it is read").is_some()).await;
+        auth::Admin::enable_authentication(url).await;
+        proxy.reset();
+    };
+    let (put, ()) = tokio::join!(client.put("app/a", "1"), enable);
+    assert_eq!(node.get("app/a").await?.expect("it exists").version, 1);
+    assert!(matches!(put, Err(Error::Unknown(_))), "{put:?}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn client_and_server_verify_their_certificates() -> Result<(), Error> {
     let files = Certificates::new("127.0.0.1");
     let own = TlsFiles::new(files.path("server"), files.path("server-key"));
@@ -78,11 +100,11 @@ async fn client_and_server_verify_their_certificates() -> Result<(), Error> {
     tls::run(&node.api_urls()[0], &files).await
 }
 
-fn builder() -> Builder {
+pub fn builder() -> Builder {
     Store::builder(NodeConfig::in_memory("n1")).serve("127.0.0.1:0")
 }
 
-async fn single(builder: Builder) -> Store {
+pub async fn single(builder: Builder) -> Store {
     let node = builder.start().await.expect("it starts");
     within(node.ready()).await.expect("it runs");
     node
