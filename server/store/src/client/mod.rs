@@ -55,7 +55,7 @@ pub struct Connect {
 }
 
 impl Store {
-    /// Connects to a cluster of Quorate, or of etcd 3.5.13 or later. An endpoint is `http://host:port` or
+    /// Connects to a cluster of Quorate, or of etcd 3.5.18 or later. An endpoint is `http://host:port` or
     /// `https://host:port`. List all members: the handle uses one at a time, and turns to the next if it fails or loses
     /// its leader.
     ///
@@ -207,7 +207,8 @@ impl IntoFuture for Connect {
 
 impl fmt::Debug for Connect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Connect").field("endpoints", &self.endpoints).finish_non_exhaustive()
+        // The endpoints are not checked yet, and may contain a password.
+        f.debug_struct("Connect").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
@@ -222,10 +223,16 @@ fn parse_endpoints(endpoints: &[String], has_tls_files: bool) -> Result<Vec<Url>
         if has_tls_files && url.is_tls == Some(false) {
             return Err(format!("the endpoint {text:?} has no TLS, but certificates are set; write https://"));
         }
-        urls.push(Url { address: url.address.dialled(), is_tls: Some(url.is_tls.unwrap_or(has_tls_files)) });
+        urls.push(url);
+    }
+    // Otherwise a forgotten scheme would send the password without TLS.
+    let lacks_scheme = urls.iter().any(|url| url.is_tls.is_none());
+    if lacks_scheme && !has_tls_files && urls.iter().any(Url::is_https) {
+        return Err("one endpoint has TLS, and another has no scheme; write https:// or http:// for each".to_owned());
     }
     if urls.is_empty() {
         return Err("there is no endpoint; give Store::connect one such as http://127.0.0.1:2379".to_owned());
     }
-    Ok(urls)
+    let resolve = |url: Url| Url { address: url.address.dialled(), is_tls: Some(url.is_tls.unwrap_or(has_tls_files)) };
+    Ok(urls.into_iter().map(resolve).collect())
 }

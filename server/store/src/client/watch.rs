@@ -16,7 +16,7 @@ use crate::handle::time::{RETRY_DELAY, retry, timeout, unless};
 use crate::messages::{WatchCreate, WatchKind, WatchProgress, WatchRequest, WatchResponse};
 use crate::runtime;
 
-const WATCH: Rpc = Rpc::new("/etcdserverpb.Watch/Watch");
+const WATCH: Rpc = Rpc::duplex("/etcdserverpb.Watch/Watch");
 /// A watch without events asks for progress at this interval, so that it can resume within the history.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -111,6 +111,9 @@ impl RemoteWatch {
             let complete = of_last_event.unwrap_or(response.header.unwrap_or_default().revision).unsigned_abs();
             // A member that lags may report less progress than another has.
             if complete > self.start.after {
+                // Some versions of etcd send earlier events if the watch begins beyond the member's revision.
+                let after = self.start.after;
+                events.retain(|event| event.kv.as_ref().is_none_or(|kv| kv.mod_revision.unsigned_abs() > after));
                 return Ok(Batch { events, complete });
             }
             events.clear();

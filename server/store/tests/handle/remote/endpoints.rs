@@ -22,10 +22,12 @@ async fn invalid_settings_are_rejected_before_any_connection() {
         (Store::connect([format!("ftp://{address}")]), "the endpoint \"ftp://"),
         (Store::connect([format!("http://ann:secret@{address}")]), "call Connect::user"),
         (files.connect(&format!("http://{address}")), "write https://"),
+        (Store::connect([format!("https://{address}"), address.clone()]), "write https://"),
         (secure().ca_file(dir.path().join("none.pem")), "give Connect::ca_file a PEM file"),
         (secure().ca_file(files.path("client-key")), "has no certificate"),
         (secure().certificate_files(files.path("client"), files.path("server-key")), "Connect::certificate_files"),
     ] {
+        assert!(!format!("{connect:?}").contains("secret"), "{connect:?}");
         let error = connect.lazy().await.err();
         assert!(!format!("{error:?}").contains("secret"), "{error:?}");
         assert_rejected(error, part);
