@@ -86,6 +86,11 @@ impl Error {
         matches!(self, Self::NotApplied(reason) | Self::Unknown(reason) if !is_end(reason) && !is_invalid(reason))
     }
 
+    /// Whether a write with this error may have an effect.
+    pub(super) fn may_be_applied(&self) -> bool {
+        matches!(self, Self::Unknown(_) | Self::Internal(_) | Self::ResponseTooLarge { .. })
+    }
+
     pub(super) fn json(key: &[u8], error: serde_json::Error) -> Self {
         Self::Json { key: String::from_utf8_lossy(key).into_owned(), error: Arc::new(error) }
     }

@@ -240,6 +240,11 @@ impl Lease {
     pub(super) fn share(&self) -> Self {
         Self(self.0.clone())
     }
+
+    /// Whether this is the last user of a lease that is not detached.
+    pub(super) fn ends_when_dropped(&self) -> bool {
+        Arc::strong_count(&self.0) == 1 && locked(&self.0.release).is_some()
+    }
 }
 
 impl RenewedLease {

@@ -12,7 +12,8 @@ use quorate_core::probe;
 use super::entry::{IntoValue, bytes_of, value_of};
 use super::error::{Error, Result};
 use super::lease::Lease;
-use super::queue::{EntryRemover, Position, Queue};
+use super::queue::{Position, Queue};
+use super::queue_entry::QueueEntry;
 use super::time::{RETRY_DELAY, unless};
 use super::txn::{Compare, Op, Txn};
 use super::watch::Event;
@@ -26,12 +27,9 @@ use crate::runtime;
 #[derive(Debug)]
 #[must_use = "a lock is released when it is dropped"]
 pub struct Lock {
-    /// `None` until the lock is acquired.
-    loss: Option<LossReport>,
-    /// `None` if the lease is the lock's own, whose end removes the key.
-    remover: Option<EntryRemover>,
-    lease: Lease,
-    key: Bytes,
+    /// It is dropped first, so that `entry` does not count it as another user of the lease.
+    loss: LossReport,
+    entry: QueueEntry,
     token: u64,
 }
 
@@ -88,7 +86,7 @@ impl Store {
         if !candidacy.is_free(self).await? {
             return Ok(None);
         }
-        candidacy.attempt(Lock::with_own(self.lease(ttl).await?, &candidacy.queue)).await
+        candidacy.attempt_once(candidacy.own_entry(self.lease(ttl).await?)).await
     }
 
     /// Waits until this caller wins an election. An election is a [lock](Self::lock) whose holder publishes a value,
@@ -146,7 +144,7 @@ impl Lease {
         if !candidacy.is_free(self.store()).await? {
             return Ok(None);
         }
-        candidacy.attempt(Lock::with_shared(self, &candidacy.queue)).await
+        candidacy.attempt_once(candidacy.shared_entry(self)).await
     }
 
     /// As [`Store::campaign`], with this lease.
@@ -183,7 +181,7 @@ impl Candidacy {
     fn acquire(self, store: &Store, ttl: Duration) -> BoxFuture<'_, Result<Lock>> {
         Box::pin(async move {
             loop {
-                let attempt = async { self.attempt(Lock::with_own(store.lease(ttl).await?, &self.queue)).await };
+                let attempt = async { self.attempt_once(self.own_entry(store.lease(ttl).await?)).await };
                 match attempt.await {
                     Ok(Some(lock)) => return Ok(lock),
                     Err(error) if !error.is_transient() && !matches!(error, Error::LeaseExpired) => return Err(error),
@@ -194,11 +192,13 @@ impl Candidacy {
         })
     }
 
+    /// All attempts use one entry, so the work to remove it does not grow with their number.
     fn acquire_with(self, lease: &Lease) -> BoxFuture<'_, Result<Lock>> {
         Box::pin(async move {
+            let mut entry = self.shared_entry(lease);
             loop {
-                match self.attempt(Lock::with_shared(lease, &self.queue)).await {
-                    Ok(Some(lock)) => return Ok(lock),
+                match self.attempt(&mut entry).await {
+                    Ok(Some(token)) => return Ok(Lock::new(entry, token)),
                     Err(error) if !error.is_transient() => return Err(error),
                     Ok(None) | Err(_) => runtime::sleep(RETRY_DELAY).await,
                 }
@@ -206,34 +206,43 @@ impl Candidacy {
         })
     }
 
-    /// Puts the key of `lock` into the queue. `None` if it was deleted, or if it would have to wait and may not.
-    fn attempt(&self, mut lock: Lock) -> BoxFuture<'_, Result<Option<Lock>>> {
+    fn attempt_once(&self, mut entry: QueueEntry) -> BoxFuture<'_, Result<Option<Lock>>> {
         Box::pin(async move {
-            let lost = lock.lease.lost();
-            let is_first = unless(lost, self.enter(&mut lock)).await.map_err(|()| Error::LeaseExpired)??;
-            if is_first {
-                lock.loss = Some(LossReport { lease: lock.lease.share(), is_noticed: Arc::default() });
-                return Ok(Some(lock));
+            if let Some(token) = self.attempt(&mut entry).await? {
+                return Ok(Some(Lock::new(entry, token)));
             }
             if !self.waits {
                 // The next caller must not find this entry. After an error it is removed in the background.
-                drop(lock.unlock().await);
+                drop(entry.remove().await);
             }
             Ok(None)
         })
     }
 
-    async fn enter(&self, lock: &mut Lock) -> Result<bool> {
-        let store = lock.lease.store().clone();
-        // This future may be dropped while the write is in flight.
-        lock.set_may_arrive_late(true);
-        let entered = self.queue.enter(&store, &lock.key, &self.value, lock.lease.id()).await;
-        lock.set_may_arrive_late(matches!(entered, Err(Error::Unknown(_) | Error::Internal(_))));
-        lock.token = entered?;
-        if self.waits {
-            return self.queue.wait_for_turn(&store, &lock.key, lock.token).await;
-        }
-        Ok(matches!(self.queue.position(&store, Some((&lock.key, lock.token))).await?, Position::First))
+    /// Returns the fencing token; `None` if the entry was deleted, or if it would have to wait and may not.
+    async fn attempt(&self, entry: &mut QueueEntry) -> Result<Option<u64>> {
+        unless(entry.lease().lost(), self.enter(entry)).await.map_err(|()| Error::LeaseExpired)?
+    }
+
+    async fn enter(&self, entry: &mut QueueEntry) -> Result<Option<u64>> {
+        let token = entry.create(&self.value).await?;
+        let store = entry.lease().store();
+        let is_first = if self.waits {
+            self.queue.wait_for_turn(store, entry.key(), token).await?
+        } else {
+            matches!(self.queue.position(store, Some((entry.key(), token))).await?, Position::First)
+        };
+        Ok(is_first.then_some(token))
+    }
+
+    /// As in etcd, the key is named after the lease.
+    fn own_entry(&self, lease: Lease) -> QueueEntry {
+        QueueEntry::new(self.queue.key(lease.id().0.cast_unsigned()), lease)
+    }
+
+    /// The key is new, so that two callers with the same lease exclude each other.
+    fn shared_entry(&self, lease: &Lease) -> QueueEntry {
+        QueueEntry::new(self.queue.key(runtime::random() | 1 << 62), lease.share())
     }
 }
 
@@ -262,7 +271,7 @@ impl Lock {
     /// # Ok(()) }
     /// ```
     pub fn held(&self) -> Compare {
-        Compare::create_revision(&self.key, self.token)
+        Compare::create_revision(self.entry.key(), self.token)
     }
 
     /// The lease of the lock. Unless it is [shared](Lease::lock), its keys end with the lock.
@@ -274,7 +283,7 @@ impl Lock {
     /// # Ok(()) }
     /// ```
     pub fn lease(&self) -> &Lease {
-        &self.lease
+        self.entry.lease()
     }
 
     /// Completes when the lock is lost: its [lease is](Lease::lost), or its key was deleted.
@@ -287,11 +296,11 @@ impl Lock {
     /// # Ok(()) }
     /// ```
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
-        let store = self.lease.store().clone();
-        let key = self.key.clone();
+        let store = self.lease().store().clone();
+        let key = self.entry.key().clone();
         let held = self.held();
-        let lease_lost = self.lease.lost();
-        let is_noticed = self.loss.as_ref().map(|loss| loss.is_noticed.clone()).unwrap_or_default();
+        let lease_lost = self.lease().lost();
+        let is_noticed = self.loss.is_noticed.clone();
         async move {
             let deleted = async {
                 while wait_for_deletion(&store, &key, held.clone()).await.is_err() {
@@ -333,11 +342,11 @@ impl Lock {
     /// # Errors
     /// [`Error::LockLost`] if the caller is no longer the winner.
     pub async fn proclaim(&self, value: impl IntoValue) -> Result<()> {
-        let put = Txn::new().when(self.held()).then(Op::put_with_lease(&self.key, value, self.lease.id()));
-        self.lease.store().txn(put).await?.succeeded.then_some(()).ok_or(Error::LockLost)
+        let put = Txn::new().when(self.held()).then(Op::put_with_lease(self.entry.key(), value, self.lease().id()));
+        self.lease().store().txn(put).await?.succeeded.then_some(()).ok_or(Error::LockLost)
     }
 
-    /// Releases the lock, and waits until that is committed.
+    /// Releases the lock, and waits until that is committed. Its lease ends with it, unless something else uses that.
     ///
     /// ```
     #[doc = include_str!("../doctest/store.txt")]
@@ -350,27 +359,12 @@ impl Lock {
     /// See [`Error`]. The release is then retried in the background.
     pub async fn unlock(self) -> Result<()> {
         drop(self.loss);
-        let Some(mut remover) = self.remover else { return self.lease.revoke().await };
-        self.lease.store().delete(&self.key).await?;
-        remover.set_removed();
-        Ok(())
+        self.entry.remove().await
     }
 
-    /// Not in the queue yet. As in etcd, the key is named after the lease.
-    fn with_own(lease: Lease, queue: &Queue) -> Self {
-        Self { loss: None, remover: None, key: queue.key(lease.id().0.cast_unsigned()), lease, token: 0 }
-    }
-
-    /// Not in the queue yet. The key is new, so that two callers with the same lease exclude each other.
-    fn with_shared(lease: &Lease, queue: &Queue) -> Self {
-        let key = queue.key(runtime::random() | 1 << 62);
-        Self { loss: None, remover: Some(EntryRemover::new(lease, &key)), key, lease: lease.share(), token: 0 }
-    }
-
-    fn set_may_arrive_late(&mut self, may_arrive_late: bool) {
-        if let Some(remover) = &mut self.remover {
-            remover.may_arrive_late = may_arrive_late;
-        }
+    fn new(entry: QueueEntry, token: u64) -> Self {
+        let loss = LossReport { lease: entry.lease().share(), is_noticed: Arc::default() };
+        Self { loss, entry, token }
     }
 }
 

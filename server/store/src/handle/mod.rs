@@ -23,6 +23,7 @@ mod lock;
 mod member;
 mod mirror;
 mod queue;
+mod queue_entry;
 mod range;
 mod revisions;
 mod tasks;

@@ -1,30 +1,22 @@
 //! The queue of a lock or an election: the keys `name/<hexadecimal number>` that have a lease, in the order of their
 //! creation. The REST API and etcd's clients use the same keys and the same order, so they all exclude each other.
 
-use std::time::Duration;
-
 use bytes::Bytes;
-use futures_channel::oneshot;
 use quorate_core::probe;
 use quorate_kv::api::{RangeRequest, SortOrder, SortTarget};
 
 use super::Store;
-use super::entry::{Entry, LeaseId, bytes_of};
+use super::entry::{Entry, LeaseId};
 use super::error::{Error, Result};
-use super::lease::Lease;
 use super::range::Range;
-use super::tasks::Unfinished;
-use super::time::{RETRY_DELAY, retry, timeout, unless};
+use super::time::retry;
 use super::txn::{Compare, Op, Txn};
-use crate::runtime;
 use crate::tuning::HANDLE;
 
 /// A key appends a slash, a sign and 16 digits to the name.
 const NAME_BYTES_MAX: usize = quorate_kv::KEY_BYTES_MAX - 18;
 /// A candidate's key is named after its lease, or after a random number with at least this many digits.
 const RANDOM_DIGITS_MIN: usize = 8;
-/// How long a write with an unknown outcome is expected after its entry was given up.
-const LATE_ENTRY_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(super) struct Queue {
     /// The name and a slash.
@@ -43,16 +35,6 @@ pub(super) enum Position {
     },
     /// It was deleted.
     Gone,
-}
-
-/// Removes an entry whose lease lives on, when it is dropped.
-#[derive(Debug)]
-pub(super) struct EntryRemover {
-    store: Store,
-    /// Whether a write of the entry may still be applied.
-    pub(super) may_arrive_late: bool,
-    /// Dropping it only ends the task.
-    remove: Option<oneshot::Sender<(Unfinished, bool)>>,
 }
 
 impl Queue {
@@ -82,15 +64,6 @@ impl Queue {
     pub(super) fn first(&self) -> RangeRequest {
         let request = self.range().limit(1).request();
         RangeRequest { sort_target: SortTarget::Create.into(), sort_order: SortOrder::Ascend.into(), ..request }
-    }
-
-    /// Creates an entry, unless an earlier call has. Returns its create revision, the fencing token.
-    pub(super) async fn enter(&self, store: &Store, key: &Bytes, value: &Bytes, lease: LeaseId) -> Result<u64> {
-        let put = Op::put_with_lease(key, value.clone(), lease);
-        let get = Op::range(Range::key(key).keys_only());
-        let entered = store.txn(Txn::new().when(Compare::absent(key)).then(put).otherwise(get)).await?;
-        let earlier = entered.ranges.first().and_then(|range| range.entries.first());
-        Ok(earlier.map_or(entered.revision, |entry| entry.create_revision))
     }
 
     /// Waits until an entry is the first. Returns `false` if it was deleted.
@@ -181,51 +154,5 @@ impl Queue {
             key.key_str(),
             String::from_utf8_lossy(&self.prefix),
         ))
-    }
-}
-
-impl EntryRemover {
-    /// The task exists from the start, because a value may be dropped outside a runtime.
-    pub(super) fn new(lease: &Lease, key: &[u8]) -> Self {
-        let (remove, removal) = oneshot::channel::<(Unfinished, bool)>();
-        let store = lease.store().clone();
-        let key = bytes_of(key);
-        let lost = lease.lost();
-        let removing = async move {
-            let Ok((unfinished, may_arrive_late)) = removal.await else { return };
-            let Ok(deleted) = retry(|| store.txn(Txn::new().then(Op::delete(&key)))).await else { return };
-            drop(unfinished);
-            if may_arrive_late {
-                probe!("handle: an entry with a shared lease may arrive after it was given up");
-                timeout(LATE_ENTRY_TIMEOUT, remove_late_entries(&store, &key, deleted.revision)).await;
-            }
-        };
-        lease.store().spawn_own(Box::pin(async move { _ = unless(lost, removing).await }));
-        Self { store: lease.store().clone(), may_arrive_late: false, remove: Some(remove) }
-    }
-
-    /// The caller has deleted the entry.
-    pub(super) fn set_removed(&mut self) {
-        if !self.may_arrive_late {
-            self.remove = None;
-        }
-    }
-}
-
-impl Drop for EntryRemover {
-    fn drop(&mut self) {
-        if let Some(remove) = self.remove.take() {
-            _ = remove.send((self.store.shared.tasks.begin(), self.may_arrive_late));
-        }
-    }
-}
-
-/// A late entry would hold the lock for as long as its lease lives.
-async fn remove_late_entries(store: &Store, key: &Bytes, mut revision: u64) -> Result<()> {
-    loop {
-        if store.watch_after(key, revision).next_event().await.is_err() {
-            runtime::sleep(RETRY_DELAY).await;
-        }
-        revision = retry(|| store.txn(Txn::new().then(Op::delete(key)))).await?.revision;
     }
 }

@@ -4,7 +4,8 @@ use std::future::pending;
 use std::time::Duration;
 
 use futures_util::{FutureExt, TryStreamExt};
-use quorate_store::{Error, Event, Op, Txn};
+use quorate_store::{Error, Event, NodeConfig, Op, Store, Txn};
+use tokio::runtime::Handle;
 
 use crate::{LONG, eventually, single, three, within};
 
@@ -78,6 +79,33 @@ async fn waiting_for_a_lock_ends_when_the_node_stops() -> Result<(), Error> {
     let (waited, ()) = within(async { tokio::join!(store.lock("l", LONG), stop) }).await;
     assert!(waited.is_err_and(|error| !error.is_transient()));
     within(held.lost()).await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn failed_attempts_for_a_lock_leave_no_tasks_behind() -> Result<(), Error> {
+    let node = Store::builder(NodeConfig::in_memory("n1")).serve("127.0.0.1:0").start().await.expect("it starts");
+    let client = Store::connect(node.api_urls()).request_timeout(Duration::from_millis(100)).lazy().await?;
+    let lease = within(async {
+        loop {
+            if let Ok(lease) = client.lease(LONG).await {
+                break lease;
+            }
+        }
+    })
+    .await;
+    node.stop().await.expect("it stops");
+    let tasks_after_timeouts = async |timeouts| {
+        for _ in 0..timeouts {
+            client.revision().await.expect_err("there is no server");
+        }
+        Handle::current().metrics().num_alive_tasks()
+    };
+    let before = tasks_after_timeouts(2).await;
+    tokio::select! {
+        locked = lease.lock("l") => panic!("it gives up: {locked:?}"),
+        after = tasks_after_timeouts(30) => assert!(after <= before + 5, "{before} tasks have become {after}"),
+    }
     Ok(())
 }
 

@@ -91,6 +91,25 @@ pub async fn shared_lease_ends_all_its_locks(store: &Store) -> Result<(), Error>
     Ok(())
 }
 
+pub async fn lock_ends_alone_if_it_has_lent_its_lease(store: &Store) -> Result<(), Error> {
+    for is_dropped in [false, true] {
+        let lender = store.lock("a", LONG).await?;
+        let borrower = lender.lease().lock("b").await?;
+        if is_dropped {
+            drop(lender);
+        } else {
+            lender.unlock().await?;
+        }
+        wait_for_count(store, "a/", 0).await?;
+        assert!(store.txn(Txn::new().when(borrower.held())).await?.succeeded);
+
+        let lease = borrower.lease().id();
+        borrower.unlock().await?;
+        assert_eq!(store.lease_info(lease).await?, None);
+    }
+    Ok(())
+}
+
 fn spawn_waiter(store: &Store) -> Task<Result<Lock, Error>> {
     let waiter = store.clone();
     store.spawn_task(async move { waiter.lock("l", LONG).await })

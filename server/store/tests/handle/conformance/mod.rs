@@ -96,6 +96,7 @@ fn cases(store: &Store, server: Server) -> Vec<Case<'_>> {
         case!(locks::other_keys_with_the_prefix_are_ignored),
         case!(locks::callers_with_one_lease_exclude_each_other),
         case!(locks::shared_lease_ends_all_its_locks),
+        case!(locks::lock_ends_alone_if_it_has_lent_its_lease),
         case!(elections::observer_sees_each_winner_and_value),
         case!(elections::unrelated_key_fails_a_campaign),
         case!(tasks::task_returns_its_result),
