@@ -33,6 +33,10 @@ pub(crate) trait Backend: Any + Send + Sync {
     fn scan(&self, prefix: Bytes, is_stale: bool) -> Pending<'_, (u64, Items<Vec<KeyValue>>)>;
     /// No event is missing and none is repeated, also across a failover.
     fn watch(&self, start: WatchStart) -> Pending<'_, Items<Batch>>;
+    /// Reads the queue of a lock in a scan that all its waiters share. `None` if the backend has only ranges.
+    fn read_queue(&self, _query: QueueQuery) -> Option<Pending<'_, QueueState>> {
+        None
+    }
 
     /// Returns the revision.
     fn put(&self, request: PutRequest) -> Pending<'_, u64>;
@@ -56,6 +60,29 @@ pub(crate) trait Backend: Any + Send + Sync {
     fn stopped(&self) -> BoxFuture<'_, Result<(), StopError>>;
     /// Completes when all tasks of the handle must end.
     fn tasks_end(&self) -> BoxFuture<'_, ()>;
+}
+
+/// What to read of a lock's queue.
+#[cfg_attr(not(feature = "embedded"), expect(dead_code, reason = "only a node reads a queue"))]
+pub(crate) struct QueueQuery {
+    pub(crate) name: Bytes,
+    /// Whether every key that begins with `name/` counts, and not only those that look like entries.
+    pub(crate) is_election: bool,
+    /// The key and the create revision of the caller's entry.
+    pub(crate) own: Option<(Bytes, u64)>,
+    /// `None` for the current revision.
+    pub(crate) revision: Option<u64>,
+}
+
+/// The response to a [`QueueQuery`].
+pub(crate) struct QueueState {
+    /// The store's revision, even if an earlier one was read.
+    pub(crate) revision: u64,
+    pub(crate) first: Option<KeyValue>,
+    /// Whether the caller's entry no longer exists.
+    pub(crate) is_gone: bool,
+    /// The key before the caller's entry, without its value.
+    pub(crate) predecessor: Option<KeyValue>,
 }
 
 /// Which events a watch gets.

@@ -2,7 +2,6 @@
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use quorate_kv::api::RangeRequest;
 
 use super::Store;
 use super::entry::Entry;
@@ -32,7 +31,8 @@ impl Store {
     /// # Errors
     /// See [`Error`].
     pub async fn elected(&self, name: impl AsRef<[u8]>) -> Result<Option<Entry>> {
-        Ok(self.backend.range(Queue::of_election(name)?.first()).await?.kvs.pop().map(Entry::new))
+        let (_, winner) = Queue::of_election(name)?.winner(self, None).await?;
+        Ok(winner)
     }
 
     /// The current winner of an election, and then each new winner or value. A time without a winner is not reported,
@@ -77,18 +77,13 @@ impl ElectionObserver {
 
     /// Reads the winner at the next revision that can have changed it.
     async fn advance(&mut self) -> Result<Option<Entry>> {
-        let mut revision = 0;
+        let mut revision = None;
         if let Some((after, winner)) = self.position.take() {
             let range = winner.map_or_else(|| self.queue.range(), |winner| Range::key(winner.key));
-            revision = self.store.watch_range(&range, after).next_event().await?.revision();
+            revision = Some(self.store.watch_range(&range, after).next_event().await?.revision());
         }
-        let request = RangeRequest { revision: revision.cast_signed(), ..self.queue.first() };
-        let mut response = self.store.backend.range(request).await?;
-        if revision == 0 {
-            revision = response.header.unwrap_or_default().revision.unsigned_abs();
-        }
-        let winner = response.kvs.pop().map(Entry::new);
-        self.position = Some((revision, winner.clone()));
+        let (current, winner) = self.queue.winner(&self.store, revision).await?;
+        self.position = Some((revision.unwrap_or(current), winner.clone()));
         Ok(winner)
     }
 }

@@ -52,7 +52,8 @@ impl Store {
     /// order of their arrival, but one that loses its lease queues again. Dropping the future leaves the queue. `ttl`
     /// is how long the others must wait if the holder dies.
     ///
-    /// The lock uses keys that begin with `name/`.
+    /// The lock uses keys that begin with `name/`. The waiters on a node share their scans of these keys. On a remote
+    /// handle, as with etcd's Go client, the server visits all of them for each waiter, also those of longer names.
     ///
     /// ```
     #[doc = include_str!("../doctest/store.txt")]

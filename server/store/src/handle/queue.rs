@@ -6,6 +6,7 @@ use quorate_core::probe;
 use quorate_kv::api::{RangeRequest, SortOrder, SortTarget};
 
 use super::Store;
+use super::backend::QueueQuery;
 use super::entry::{Entry, LeaseId};
 use super::error::{Error, Result};
 use super::range::Range;
@@ -60,10 +61,15 @@ impl Queue {
         Range::prefix(&self.prefix)
     }
 
-    /// Reads the oldest key with the prefix.
-    pub(super) fn first(&self) -> RangeRequest {
-        let request = self.range().limit(1).request();
-        RangeRequest { sort_target: SortTarget::Create.into(), sort_order: SortOrder::Ascend.into(), ..request }
+    /// The store's revision, and the oldest key with the prefix at `revision`; without one, the current.
+    pub(super) async fn winner(&self, store: &Store, revision: Option<u64>) -> Result<(u64, Option<Entry>)> {
+        if let Some(reading) = store.backend.read_queue(QueueQuery { revision, ..self.query() }) {
+            let queue = reading.await?;
+            return Ok((queue.revision, queue.first.map(Entry::new)));
+        }
+        let request = RangeRequest { revision: revision.unwrap_or(0).cast_signed(), ..self.first() };
+        let mut read = store.backend.range(request).await?;
+        Ok((read.header.unwrap_or_default().revision.unsigned_abs(), read.kvs.pop().map(Entry::new)))
     }
 
     /// Waits until an entry is the first. Returns `false` if it was deleted.
@@ -85,6 +91,24 @@ impl Queue {
 
     /// The position of the entry with this key and token; without one, that of a new entry.
     pub(super) async fn position(&self, store: &Store, own: Option<(&Bytes, u64)>) -> Result<Position> {
+        let query = QueueQuery { own: own.map(|(key, token)| (key.clone(), token)), ..self.query() };
+        let Some(reading) = store.backend.read_queue(query) else { return self.position_by_ranges(store, own).await };
+        let queue = reading.await?;
+        if queue.is_gone {
+            return Ok(Position::Gone);
+        }
+        let token = own.map_or(u64::MAX, |(_, token)| token);
+        let keys = queue.predecessor.into_iter().chain(queue.first).map(Entry::new);
+        let earlier = Vec::from_iter(keys.filter(|key| key.create_revision < token));
+        if let Some(foreign) = earlier.iter().find(|key| !self.is_entry(key)) {
+            return Err(self.foreign_key(foreign));
+        }
+        let behind = |entry: Entry| Position::Behind { key: entry.key, revision: queue.revision };
+        Ok(earlier.into_iter().next().map_or(Position::First, behind))
+    }
+
+    /// As in etcd's Go client, the server visits every key with the prefix for each call.
+    async fn position_by_ranges(&self, store: &Store, own: Option<(&Bytes, u64)>) -> Result<Position> {
         let token = own.map_or(u64::MAX, |(_, token)| token);
         loop {
             let first = RangeRequest { keys_only: true, ..self.first() };
@@ -136,6 +160,17 @@ impl Queue {
                 return Ok(newest);
             }
         }
+    }
+
+    fn query(&self) -> QueueQuery {
+        let name = self.prefix.slice(..self.prefix.len() - 1);
+        QueueQuery { name, is_election: self.is_election, own: None, revision: None }
+    }
+
+    /// Reads the oldest key with the prefix.
+    fn first(&self) -> RangeRequest {
+        let request = self.range().limit(1).request();
+        RangeRequest { sort_target: SortTarget::Create.into(), sort_order: SortOrder::Ascend.into(), ..request }
     }
 
     fn is_entry(&self, key: &Entry) -> bool {

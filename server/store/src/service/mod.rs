@@ -59,7 +59,8 @@ pub(crate) use self::idempotency::Idempotency;
 pub(crate) use self::kv::{HistoryStatus, RangeOutput};
 pub(crate) use self::lease::{LeaseDetails, LeaseSummary};
 pub(crate) use self::lock::{
-    ElectionObserver, LOCK_NAME_BYTES_MAX, LOCK_TTL_S, LockKey, LockLease, LockOutcome, LockRequest,
+    ElectionObserver, LOCK_NAME_BYTES_MAX, LOCK_TTL_S, LockKey, LockLease, LockOutcome, LockRequest, OwnEntry,
+    QueueKeys, QueueScan,
 };
 pub use self::options::{Budgets, InitialSettings, StoreOptions};
 pub(crate) use self::quota::StoreSizes;

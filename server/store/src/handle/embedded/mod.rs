@@ -14,8 +14,8 @@ use quorate_kv::api::{KeyValue, PutRequest, RangeRequest, RangeResponse, TxnRequ
 use quorate_kv::{KvError, ListPage, Listing};
 
 use self::error::localize;
-use super::backend::{Backend, Batch, Items, Pending, WatchStart, WriteKey};
-use crate::service::{Error, Idempotency, Service};
+use super::backend::{Backend, Batch, Items, Pending, QueueQuery, QueueState, WatchStart, WriteKey};
+use crate::service::{Error, Idempotency, OwnEntry, QueueKeys, QueueScan, Service};
 use crate::tuning::HANDLE;
 use crate::util::prefix::prefix_range;
 
@@ -94,6 +94,10 @@ impl Backend for Embedded {
 
     fn watch(&self, start: WatchStart) -> Pending<'_, Items<Batch>> {
         pending(&self.service, watch::open(&self.service, start))
+    }
+
+    fn read_queue(&self, query: QueueQuery) -> Option<Pending<'_, QueueState>> {
+        Some(pending(&self.service, read_queue(&self.service, query)))
     }
 
     fn put(&self, request: PutRequest) -> Pending<'_, u64> {
@@ -206,6 +210,26 @@ async fn first_page(service: &Service, listing: Listing, consistency: Consistenc
 async fn next_page(service: &Service, listing: Listing) -> Result<ListPage, Error> {
     match service.continue_listing(&prefix_range(&listing.prefix), listing).await {
         Ok(page) => Ok(page.value),
+        Err(error) => Err(with_oldest_revision(service, error, Consistency::Stale).await),
+    }
+}
+
+async fn read_queue(service: &Service, query: QueueQuery) -> Result<QueueState, Error> {
+    let keys = if query.is_election { QueueKeys::All } else { QueueKeys::Leased };
+    let scan = QueueScan { name: query.name, keys, revision: query.revision };
+    let own = query.own.map(|(key, token)| OwnEntry { key, create_revision: token.cast_signed() });
+    let has_own = own.is_some();
+    // An earlier revision comes from a watch on this node, which has therefore applied it.
+    if scan.revision.is_none() {
+        service.view(Consistency::Linearizable).await?;
+    }
+    match service.read_queue(scan, own).await {
+        Ok(queue) => Ok(QueueState {
+            revision: queue.revision,
+            first: queue.holder,
+            is_gone: has_own && queue.own.is_none(),
+            predecessor: queue.predecessor,
+        }),
         Err(error) => Err(with_oldest_revision(service, error, Consistency::Stale).await),
     }
 }

@@ -19,8 +19,9 @@ use quorate_kv::api::{Compare, CompareTarget, KeyValue, Operand, PutRequest, Req
 
 pub(crate) use self::queue::{ElectionObserver, LOCK_TTL_S, LockKey};
 use self::queue::{range_results, txn};
+use self::state::LockState;
 pub(super) use self::state::QueueReads;
-use self::state::{LockState, QueueKeys, QueueScan};
+pub(crate) use self::state::{OwnEntry, QueueKeys, QueueScan};
 use super::uncancellable::uncancellable;
 use super::{Error, Idempotency, Result, Service};
 use crate::tuning::LOCK;
@@ -254,7 +255,7 @@ impl<'a> LockWaiter<'a> {
             };
             self.may_dequeue = true;
             is_fresh = false;
-            let changed = store.wait_for_deletion(store.header(queue.revision), [&before, &own.key]);
+            let changed = store.wait_for_deletion(store.header(queue.revision), [&before.key, &own.key]);
             match limit.map(|limit| limit.saturating_sub(started.elapsed())) {
                 None => changed.await?,
                 Some(Duration::ZERO) => return Ok(LockOutcome::TimedOut(holder)),

@@ -72,7 +72,7 @@ impl Service {
                 return Ok(None);
             }
             let header = self.header(queue.revision);
-            let Some(before) = queue.predecessor else { return Ok(Some(header)) };
+            let Some(KeyValue { key: before, .. }) = queue.predecessor else { return Ok(Some(header)) };
             self.wait_for_deletion(header, [&before, &lock_key.key]).await?;
         }
     }

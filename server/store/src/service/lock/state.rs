@@ -26,23 +26,23 @@ pub(crate) struct LockState {
     pub(crate) revision: u64,
     pub(crate) holder: Option<KeyValue>,
     pub(crate) waiting: u64,
-    /// The requested entry without its value, and the key before it.
-    pub(super) own: Option<KeyValue>,
-    pub(super) predecessor: Option<Bytes>,
+    /// The requested entry and the one before it, without their values.
+    pub(crate) own: Option<KeyValue>,
+    pub(crate) predecessor: Option<KeyValue>,
 }
 
 /// What a scan reads.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct QueueScan {
-    pub(super) name: Bytes,
-    pub(super) keys: QueueKeys,
+pub(crate) struct QueueScan {
+    pub(crate) name: Bytes,
+    pub(crate) keys: QueueKeys,
     /// `None` for the current revision.
-    pub(super) revision: Option<u64>,
+    pub(crate) revision: Option<u64>,
 }
 
 /// Which keys below `name/` are entries.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum QueueKeys {
+pub(crate) enum QueueKeys {
     /// As in etcd's API.
     All,
     /// Keys with a lease and a hexadecimal suffix. So the lock `a` does not wait for the lock `a/b`, or for the
@@ -52,9 +52,9 @@ pub(super) enum QueueKeys {
 
 /// The entry whose position a read asks for.
 #[derive(Clone)]
-pub(super) struct OwnEntry {
-    pub(super) key: Bytes,
-    pub(super) create_revision: i64,
+pub(crate) struct OwnEntry {
+    pub(crate) key: Bytes,
+    pub(crate) create_revision: i64,
 }
 
 /// For each scan in flight, the reads that wait for the next one.
@@ -69,7 +69,7 @@ struct QueueRead {
 
 impl Service {
     /// Reads a queue in a state that is at least as new as this node's is now.
-    pub(super) async fn read_queue(&self, scan: QueueScan, own: Option<OwnEntry>) -> Result<LockState> {
+    pub(crate) async fn read_queue(&self, scan: QueueScan, own: Option<OwnEntry>) -> Result<LockState> {
         let (response, received) = oneshot::channel();
         let read = QueueRead { caller: self.clone(), own, response };
         match lock(&self.queue_reads.0).entry(scan) {
@@ -178,7 +178,7 @@ impl QueueScan {
         let mut predecessors = BTreeMap::new();
         let mut predecessor = None;
         for (create_revision, newest) in newest_before {
-            predecessor = newest.map(|newest| newest.key).or(predecessor);
+            predecessor = newest.or(predecessor);
             predecessors.insert(create_revision, predecessor.clone());
         }
         let holder = first.map_or(Ok(None), |first| self.get(state, first.key, false))?;
@@ -265,7 +265,7 @@ mod tests {
         let [gone, lost] = [gone, lost].map(|entry| OwnEntry { key: "q/a".into(), ..entry });
         let scan = QueueScan { name: "q".into(), keys: QueueKeys::All, revision: None };
         let states = scan.read(&state, &[b, d, lost, gone, c, a].map(Some)).expect("the revision is current");
-        let positions = states.iter().map(|it| (it.own.is_some(), it.predecessor.clone().unwrap_or_default()));
+        let positions = states.iter().map(|it| (it.own.is_some(), it.predecessor.clone().unwrap_or_default().key));
         let expected = [(true, "q/e"), (true, "q/a"), (false, "q/a"), (false, "q/a"), (true, ""), (true, "q/c")];
         assert_eq!(Vec::from_iter(positions), expected.map(|(exists, key)| (exists, Bytes::from(key))));
         assert!(states.iter().all(|it| it.waiting == 4 && it.holder.as_ref().is_some_and(|kv| kv.key == "q/c")));
