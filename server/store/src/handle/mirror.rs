@@ -25,12 +25,15 @@ use crate::runtime;
 
 /// How often a caller that waits for a revision asks the watch how far it is.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
+/// The pause before the keys are listed again doubles up to this, while compaction keeps overtaking the listings.
+const RELIST_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// A local copy of the keys with a prefix, with decoded values, which a background task keeps up to date.
 ///
 /// It is always the store's state at one revision: it changes by whole revisions, and never goes back. If it falls
-/// behind the history, it lists the keys again. It may lag, and stands still while the process is cut off; use
-/// [`wait_for`](Self::wait_for) to read your own writes. Clones share the copy, and the task ends with the last.
+/// behind the history, it lists the keys again, and holds two copies meanwhile. It may lag, and stands still while the
+/// process is cut off; use [`wait_for`](Self::wait_for) to read your own writes. Clones share the copy, and the task
+/// ends with the last.
 pub struct Mirror<T> {
     copy: Arc<LocalCopy<T>>,
     /// Dropping it ends the task.
@@ -69,6 +72,7 @@ struct Follower<T> {
     prefix: Bytes,
     decode: Decoder<T>,
     copy: Arc<LocalCopy<T>>,
+    relist_pause: Duration,
 }
 
 impl Store {
@@ -110,9 +114,17 @@ impl Store {
     ) -> Result<Mirror<T>> {
         let state = RwLock::new(MirrorState::at(0));
         let copy = Arc::new(LocalCopy { state, progress: Arc::default(), notifier: Mutex::default() });
-        let follower =
-            Follower { store: self.clone(), prefix: bytes_of(prefix), decode: Box::new(decode), copy: copy.clone() };
-        follower.list(self).await?;
+        let mut follower = Follower {
+            store: self.clone(),
+            prefix: bytes_of(prefix),
+            decode: Box::new(decode),
+            copy: copy.clone(),
+            relist_pause: RETRY_DELAY,
+        };
+        match follower.list().await {
+            Err(Error::Compacted { .. }) => follower.relist().await?,
+            listed => listed?,
+        }
         let (used, unused) = oneshot::channel();
         self.spawn_own(Box::pin(async move { _ = unless(unused, follower.run()).await }));
         Ok(Mirror { copy, _used: Arc::new(used) })
@@ -313,26 +325,45 @@ impl<T> LocalCopy<T> {
 }
 
 impl<T> Follower<T> {
-    async fn run(self) {
+    async fn run(mut self) {
         // A stale listing could be older than the state.
-        let store = Store { is_stale: false, ..self.store.clone() };
-        let mut error = self.follow().await;
-        while error.is_transient() || matches!(error, Error::Compacted { .. }) {
-            probe!("handle: a mirror lists its keys again");
-            runtime::sleep(RETRY_DELAY).await;
-            error = match self.list(&store).await {
-                Ok(()) => self.follow().await,
-                Err(error) => error,
+        self.store.is_stale = false;
+        let error = loop {
+            let resumed = match self.follow().await {
+                Error::Compacted { .. } => self.relist().await,
+                error => Err(error),
             };
-        }
+            match resumed {
+                Ok(()) => {}
+                Err(error) if error.is_transient() => runtime::sleep(RETRY_DELAY).await,
+                Err(error) => break error,
+            }
+        };
         if !matches!(error, Error::NotApplied(Reason::Stopping)) {
             tracing::warn!(prefix = %String::from_utf8_lossy(&self.prefix), "a mirror is no longer updated: {error}");
         }
         self.copy.end(error);
     }
 
-    async fn list(&self, store: &Store) -> Result<()> {
-        let mut scan = store.scan(&self.prefix).await?;
+    /// Lists the keys after a compaction, until no other overtakes the listing.
+    async fn relist(&mut self) -> Result<()> {
+        loop {
+            probe!("handle: a mirror lists its keys again");
+            tracing::warn!(
+                prefix = %String::from_utf8_lossy(&self.prefix),
+                "a compaction has overtaken a mirror, which lists its keys again; if this recurs, retain more history"
+            );
+            runtime::sleep(self.relist_pause).await;
+            self.relist_pause = RELIST_PAUSE_MAX.min(2 * self.relist_pause);
+            match self.list().await {
+                Err(Error::Compacted { .. }) => {}
+                listed => return listed,
+            }
+        }
+    }
+
+    async fn list(&self) -> Result<()> {
+        let mut scan = self.store.scan(&self.prefix).await?;
         let mut listed = MirrorState::at(scan.revision());
         while let Some(entry) = scan.next_entry().await? {
             let (key, decoded) = self.decode(entry);
@@ -343,7 +374,8 @@ impl<T> Follower<T> {
         Ok(())
     }
 
-    async fn follow(&self) -> Error {
+    /// Applies the changes after the state's revision.
+    async fn follow(&mut self) -> Error {
         let mut watch = self.store.watch_revisions(Range::prefix(&self.prefix), self.copy.read(MirrorState::revision));
         watch.start.progress = self.copy.progress.clone();
         watch.reports_progress = true;
@@ -352,6 +384,7 @@ impl<T> Follower<T> {
                 Ok(changes) => self.apply(changes),
                 Err(error) => return error,
             }
+            self.relist_pause = RETRY_DELAY;
         }
     }
 
