@@ -160,7 +160,8 @@ impl Store {
     }
 
     /// Ends the handle's [tasks](Self::spawn_task), and releases their leases and locks, so that the next holder need
-    /// not wait for a TTL. Drop the leases and locks that other code holds before this call.
+    /// not wait for a TTL. Drop the leases and locks that other code holds before this call. Those that cannot be
+    /// released within 5 seconds are left to expire, with a warning in the log.
     ///
     /// A node then stops accepting clients, transfers the leadership, drains the clients and stops, in at most 20
     /// seconds. The data directory is then unlocked. Once begun, the shutdown continues even if this future is dropped.

@@ -19,8 +19,8 @@ use crate::runtime;
 
 /// The interval at which a shutdown checks whether the tasks have ended and their leases are revoked.
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// How long a shutdown waits for that.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a shutdown waits for that: enough for an election, or for a remote handle to leave a silent endpoint.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A task of [`Store::spawn_task`]. Await it for its result. Dropping it lets the task continue.
 pub struct Task<T> {
@@ -181,7 +181,7 @@ impl TaskSet {
         Unfinished(self.unfinished.clone())
     }
 
-    /// Ends the application's tasks, and waits briefly until all dropped leases and locks are released.
+    /// Ends the application's tasks, and waits until all dropped leases and locks are released.
     pub(super) async fn end(&self) {
         self.ending.set(());
         let finished = async {
@@ -189,7 +189,12 @@ impl TaskSet {
                 runtime::sleep(RELEASE_POLL_INTERVAL).await;
             }
         };
-        timeout(RELEASE_TIMEOUT, finished).await;
+        if timeout(RELEASE_TIMEOUT, finished).await.is_none() {
+            tracing::warn!(
+                "stopping without having released all leases and locks in {} s; the rest expire after their TTLs",
+                RELEASE_TIMEOUT.as_secs()
+            );
+        }
     }
 }
 
