@@ -14,8 +14,8 @@ use crate::summary;
 
 /// How long the supervisor waits before it calls the application again.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
-/// An application that has failed repeatedly has recovered once it has not failed for this long.
-const STABLE_AFTER: Duration = Duration::from_secs(10);
+/// An application has recovered from an error once its next call has lasted this much longer than the failed one.
+const STABILITY_MARGIN: Duration = Duration::from_secs(10);
 /// How long the application may take to recover, and the pause between two checks.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
 const VERIFY_INTERVAL: Duration = Duration::from_millis(47);
@@ -27,9 +27,12 @@ pub(crate) struct Supervisor {
     failures: Mutex<Option<Failures>>,
 }
 
+#[derive(Clone)]
 struct Failures {
     count: u64,
     last_ns: u64,
+    /// How long the last failed call had run.
+    last_duration: Duration,
     last_error: String,
 }
 
@@ -45,47 +48,61 @@ impl Supervisor {
 
     /// Waits until the application has recovered.
     pub(crate) async fn verify(self: Arc<Self>) -> Result<(), String> {
-        let mut last = "the check does not return".to_owned();
-        let checks = async {
-            while let Err(why) = self.check_once().await {
-                last = why;
-                self.store.sleep(VERIFY_INTERVAL).await;
-            }
-        };
-        let verified = self.store.timeout(VERIFY_TIMEOUT, checks).await;
+        let healed_ns = global_now();
+        let verified = self.wait_until_verified().await;
+        // Its error comes first, because it is the likely cause if the application's own check has failed as well.
+        let recovered = self.wait_until_stable(healed_ns).await.and(verified);
         let name = self.store.name();
-        verified.ok_or_else(|| format!("{name}, {} s after the recovery: {last}", VERIFY_TIMEOUT.as_secs()))
+        recovered.map_err(|why| format!("{name}, {} s after the recovery: {why}", VERIFY_TIMEOUT.as_secs()))
     }
 
     async fn supervise(self: Arc<Self>, reporter: Reporter) {
         let process = Process::new(&self.store, reporter.clone());
-        while let Err(error) = self.application.run(self.store.clone(), process.clone()).await {
+        loop {
+            let started_ns = global_now();
+            let Err(error) = self.application.run(self.store.clone(), process.clone()).await else { break };
             tracing::info!(target: "application", %error, "the application has failed, and starts again in a second");
             reporter.count(summary::APPLICATION_ERRORS);
-            self.record_failure(error);
+            self.record_failure(error, since(started_ns));
             self.store.sleep(RESTART_DELAY).await;
         }
         *lock(&self.failures) = None;
     }
 
-    fn record_failure(&self, error: String) {
+    fn record_failure(&self, error: String, duration: Duration) {
         let mut failures = lock(&self.failures);
         let count = failures.as_ref().map_or(0, |failures| failures.count) + 1;
-        *failures = Some(Failures { count, last_ns: global_now(), last_error: error });
+        *failures = Some(Failures { count, last_ns: global_now(), last_duration: duration, last_error: error });
     }
 
-    async fn check_once(&self) -> Result<(), String> {
-        // First, because it is the likely cause if the application's own check fails as well.
-        self.check_stable()?;
-        self.application.verify(self.store.clone()).await
+    async fn wait_until_verified(&self) -> Result<(), String> {
+        let mut last = "the check does not return".to_owned();
+        let checks = async {
+            while let Err(why) = self.application.verify(self.store.clone()).await {
+                last = why;
+                self.store.sleep(VERIFY_INTERVAL).await;
+            }
+        };
+        let verified = self.store.timeout(VERIFY_TIMEOUT, checks).await;
+        verified.ok_or(last)
     }
 
-    fn check_stable(&self) -> Result<(), String> {
-        let failures = lock(&self.failures);
-        let Some(Failures { count, last_ns, last_error }) = &*failures else { return Ok(()) };
-        if *count > 1 && Duration::from_nanos(global_now() - last_ns) < STABLE_AFTER {
-            return Err(format!("`run` keeps failing, {count} times so far: {last_error}"));
+    /// No fixed time would do: an application can fail at every start, but only after a long timeout.
+    async fn wait_until_stable(&self, healed_ns: u64) -> Result<(), String> {
+        loop {
+            let failures = lock(&self.failures).clone();
+            let Some(Failures { count, last_ns, last_duration, last_error }) = failures else { return Ok(()) };
+            if since(last_ns) > RESTART_DELAY + last_duration + STABILITY_MARGIN {
+                return Ok(());
+            }
+            if count > 1 && Duration::from_nanos(last_ns.saturating_sub(healed_ns)) > VERIFY_TIMEOUT {
+                return Err(format!("`run` keeps failing, {count} times so far: {last_error}"));
+            }
+            self.store.sleep(VERIFY_INTERVAL).await;
         }
-        Ok(())
     }
+}
+
+fn since(earlier_ns: u64) -> Duration {
+    Duration::from_nanos(global_now() - earlier_ns)
 }

@@ -107,15 +107,17 @@ fn wall_clocks_differ_between_machines() {
     assert!(violation.explanation.ends_with("time has gone back"), "{violation}");
 }
 
-/// Fails at every start, with an error that is not the store's.
+/// Fails this long after every start, with an error that is not the store's.
 #[derive(Default)]
-struct Misconfigured;
+struct Misconfigured<const AFTER_S: u64>;
 
-impl ApplicationWithError for Misconfigured {
+impl<const AFTER_S: u64> ApplicationWithError for Misconfigured<AFTER_S> {
     type Error = std::num::ParseIntError;
 
+    const TIMEOUTS: &'static [Duration] = &[Duration::from_secs(AFTER_S)];
+
     async fn run(&self, store: Store, _: Process) -> Result<(), Self::Error> {
-        store.sleep(Duration::from_secs(2)).await;
+        store.sleep(Duration::from_secs(AFTER_S)).await;
         "http".parse::<u16>().map(drop)
     }
 
@@ -126,8 +128,14 @@ impl ApplicationWithError for Misconfigured {
 
 #[test]
 fn application_that_fails_at_every_start_is_reported_with_its_error() {
-    let violation = find_violation::<Misconfigured>(0..1).and_then(|report| report.violation).expect("it is found");
+    let violation = find_violation::<Misconfigured<2>>(0..1).and_then(|report| report.violation).expect("it is found");
     assert_eq!(violation.property, APPLICATION_RECOVERS);
     assert!(violation.explanation.contains("keeps failing"), "{violation}");
     assert!(violation.explanation.ends_with("invalid digit found in string"), "{violation}");
+}
+
+#[test]
+fn application_that_fails_long_after_every_start_is_reported() {
+    let violation = find_violation::<Misconfigured<15>>(0..5).and_then(|report| report.violation).expect("it is found");
+    assert!(violation.explanation.contains("keeps failing"), "{violation}");
 }
