@@ -6,9 +6,10 @@
 //!
 //! Submit a job, and wait for its result: `job_queue submit 127.0.0.1:8081 first 12`
 //!
-//! A job may be attempted several times, but only its latest attempt can store a result.
+//! A job may be attempted several times, but only its latest attempt can store a result. Jobs start roughly in the
+//! order of their names. Deadlines are in cluster time, which etcd lacks, so the queue needs a Quorate cluster.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_store::{Compare, Entry, Error, Event, Json, Mirror, NodeConfig, Op, Store, Txn};
 use serde::{Deserialize, Serialize};
@@ -22,6 +23,8 @@ pub const TTL: Duration = Duration::from_secs(10);
 /// How often the deadlines are checked.
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const ATTEMPTS_MAX: u32 = 3;
+/// A worker chooses among this many waiting jobs, so that the workers do not all claim the same one.
+const CHOICES: usize = 16;
 
 const USAGE: &str = "usage: job_queue member NAME HOST:PORT NAME=HOST:PORT...
        job_queue worker ENDPOINTS
@@ -104,7 +107,7 @@ pub async fn wait_for_result(store: &Store, name: &str, revision: u64) -> Result
 pub async fn work<F: Future<Output = Output>>(store: &Store, perform: impl Fn(Job) -> F) -> Result<(), Error> {
     let jobs = retry(store, || store.mirror(JOBS)).await?;
     loop {
-        let (entry, job) = next_waiting(&jobs).await?;
+        let (entry, job) = next_waiting(store, &jobs).await?;
         // Another process checks the deadline, so it cannot come from this machine's clock.
         let now = retry(store, || store.cluster_time()).await?;
         let job = Job { attempt: job.attempt + 1, deadline: Some(now + TTL), ..job };
@@ -132,16 +135,18 @@ pub async fn requeue_expired(store: &Store) -> Result<(), Error> {
     }
 }
 
-/// The job that has waited longest, as soon as there is one.
-pub async fn next_waiting(jobs: &Mirror<Job>) -> Result<(Entry, Job), Error> {
+/// One of the first waiting jobs, as soon as there is one.
+pub async fn next_waiting(store: &Store, jobs: &Mirror<Job>) -> Result<(Entry, Job), Error> {
     loop {
-        let (revision, oldest) = jobs.read(|jobs| {
-            let waiting = jobs.iter().filter(|(_, job)| job.deadline.is_none());
-            let oldest = waiting.min_by_key(|(entry, _)| entry.mod_revision);
-            (jobs.revision(), oldest.map(|(entry, job)| (entry.clone(), job.clone())))
+        // The clock is random enough, and the simulator can replay it.
+        let random = store.now().duration_since(UNIX_EPOCH).unwrap_or_default().subsec_micros() as usize;
+        let (revision, chosen) = jobs.read(|jobs| {
+            let waiting = Vec::from_iter(jobs.iter().filter(|(_, job)| job.deadline.is_none()).take(CHOICES));
+            let chosen = random.checked_rem(waiting.len()).map(|index| waiting[index]);
+            (jobs.revision(), chosen.map(|(entry, job)| (entry.clone(), job.clone())))
         });
-        if let Some(oldest) = oldest {
-            return Ok(oldest);
+        if let Some(chosen) = chosen {
+            return Ok(chosen);
         }
         jobs.changed_after(revision).await?;
     }

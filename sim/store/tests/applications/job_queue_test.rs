@@ -148,7 +148,7 @@ async fn work_with<F: Future<Output = Output>>(
 ) -> Result<(), Error> {
     let jobs = retry(store, || store.mirror(JOBS)).await?;
     loop {
-        let (entry, job) = next_waiting(&jobs).await?;
+        let (entry, job) = next_waiting(store, &jobs).await?;
         let now = now_with(bug, store).await?;
         let job = Job { attempt: job.attempt + 1, deadline: Some(now + TTL), ..job };
         let Some(token) = claim(store, &jobs, &entry, &job).await? else { continue };
@@ -205,7 +205,7 @@ fn every_job_gets_one_result() {
 
 #[test]
 fn planted_bugs_are_found() {
-    assert_found::<UNFENCED_RESULT>(9);
+    assert_found::<UNFENCED_RESULT>(7);
     assert_found::<REQUEUE_WITHOUT_COMPARISON>(0);
     assert_found::<LOCAL_DEADLINE>(0);
 }
