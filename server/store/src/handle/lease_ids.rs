@@ -26,7 +26,8 @@ impl Store {
     /// Writes a key that is deleted after a TTL, unless it is written again. Returns the new revision. The TTL is
     /// rounded up to whole seconds, and may last longer across an election.
     ///
-    /// This takes two writes, because the key gets a lease of its own.
+    /// Each call grants a lease, which lasts for its TTL even if the key is written again. So this takes two writes. To
+    /// refresh a key often, [renew](Self::renew_lease) its [lease](crate::Entry::lease) instead.
     ///
     /// ```
     #[doc = include_str!("../doctest/store.txt")]
@@ -44,6 +45,12 @@ impl Store {
         match self.put_bytes(key, value, lease.id).await {
             // The write has waited for longer than the TTL.
             Err(Error::LeaseExpired) => Err(Error::NotApplied(Reason::Timeout)),
+            Err(error) if !error.may_be_applied() => {
+                // One attempt, which the caller does not wait for: the lease expires anyway.
+                let store = self.clone();
+                self.spawn_own(Box::pin(async move { drop(store.backend.revoke(lease.id.0).await) }));
+                Err(error)
+            }
             written => written,
         }
     }

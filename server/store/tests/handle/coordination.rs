@@ -7,7 +7,7 @@ use futures_util::{FutureExt, TryStreamExt};
 use quorate_store::{Error, Event, NodeConfig, Op, Store, Txn};
 use tokio::runtime::Handle;
 
-use crate::{LONG, eventually, single, three, within};
+use crate::{LONG, eventually, http, single, three, within};
 
 #[tokio::test]
 async fn lease_outlives_its_ttl_and_ends_when_dropped() -> Result<(), Error> {
@@ -42,6 +42,16 @@ async fn lease_is_lost_without_a_quorum_and_stale_reads_continue() -> Result<(),
     assert!(stores[0].stale().get("a").await?.is_some());
     assert!(stores[0].get("a").await.is_err_and(|error| matches!(error, Error::NotApplied(_)) && error.is_transient()));
     Ok(())
+}
+
+#[tokio::test]
+async fn rejected_put_with_a_ttl_leaves_no_lease() {
+    let store = Store::builder(NodeConfig::in_memory("n1")).serve("127.0.0.1:0").start().await.expect("it starts");
+    within(store.ready()).await.expect("it runs");
+    store.put_with_ttl("a", "", LONG).await.expect("it is written");
+    assert!(matches!(store.put_with_ttl("", "", LONG).await, Err(Error::Rejected(_))));
+    let leases = async || http(&store.api_urls()[0], "POST /v3/lease/leases", "{}").await.expect("a response").1;
+    eventually(async || leases().await.matches("\"ID\"").count() == 1).await;
 }
 
 #[tokio::test]
