@@ -136,7 +136,8 @@ impl Store {
 }
 
 impl Lease {
-    /// The id, for [`Store::put_with_lease`] and [`Op::put_with_lease`](crate::Op::put_with_lease).
+    /// The id, for [`Store::put_with_lease`] and [`Op::put_with_lease`](crate::Op::put_with_lease). In
+    /// `store.lease(ttl).await?.id()` the lease is dropped, and so revoked, at once; use [`Store::grant_lease`] there.
     ///
     /// ```
     #[doc = include_str!("../doctest/store.txt")]

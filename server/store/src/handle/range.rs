@@ -149,7 +149,7 @@ impl Range {
         Self { limit: Some(limit), ..self }
     }
 
-    /// Reads from the last key to the first.
+    /// Reads from the last key to the first. As in etcd, the server visits the whole range, even with a limit.
     ///
     /// ```
     #[doc = include_str!("../doctest/store.txt")]
