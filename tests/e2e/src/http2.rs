@@ -18,7 +18,10 @@ const CONTINUATION: u8 = 9;
 const END_STREAM: u8 = 1;
 const ACK: u8 = 1;
 const END_HEADERS: u8 = 4;
+const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
 const FRAME_BYTES_MAX: usize = 16 << 10;
+/// The size of all windows until the server changes it.
+const DEFAULT_WINDOW: usize = 65_535;
 /// A flow-control window that no test exhausts.
 pub const LARGE_WINDOW: u32 = 2_000_000_000;
 
@@ -41,6 +44,21 @@ pub struct ConnectionState {
     /// Whether the connection is closed.
     pub is_closed: bool,
     window: usize,
+    initial_stream_window: usize,
+    /// For each stream, the server's window updates less the bytes sent.
+    stream_credits: BTreeMap<u32, isize>,
+}
+
+impl ConnectionState {
+    fn has_ended(&self, id: u32) -> bool {
+        self.is_closed || self.streams.get(&id).is_some_and(|response| response.has_ended)
+    }
+
+    /// How many bytes flow control permits on a stream.
+    fn capacity(&self, id: u32) -> usize {
+        let credit = self.stream_credits.get(&id).copied().unwrap_or(0);
+        self.window.min(self.initial_stream_window.saturating_add_signed(credit))
+    }
 }
 
 /// A connection with a reader thread. Write errors are ignored: see [`ConnectionState::is_closed`].
@@ -60,9 +78,11 @@ impl Client {
         socket.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").expect("it is connected");
         let reader = BufReader::new(socket.try_clone().expect("it is a socket"));
         let socket = Arc::new(Mutex::new(socket));
-        write(&socket, SETTINGS, 0, 0, &[&[0, 4][..], &window.to_be_bytes()].concat());
+        write(&socket, SETTINGS, 0, 0, &[&INITIAL_WINDOW_SIZE[..], &window.to_be_bytes()].concat());
         write(&socket, WINDOW_UPDATE, 0, 0, &LARGE_WINDOW.to_be_bytes());
-        let state = Arc::new(Mutex::new(ConnectionState { window: 65_535, ..ConnectionState::default() }));
+        let state =
+            ConnectionState { window: DEFAULT_WINDOW, initial_stream_window: DEFAULT_WINDOW, ..Default::default() };
+        let state = Arc::new(Mutex::new(state));
         let client = Self { socket: socket.clone(), state: state.clone(), next_id: 1 };
         std::thread::spawn(move || {
             let _ = read_frames(reader, &socket, &state);
@@ -90,15 +110,25 @@ impl Client {
         id
     }
 
-    /// Sends request data, unless the stream has ended. Respects the connection's window, but not the stream's.
+    /// Sends request data as flow control permits, unless the stream has ended.
     pub fn send(&self, id: u32, bytes: &[u8]) {
+        self.send_within(|state| state.capacity(id), id, bytes);
+    }
+
+    /// As [`send`](Self::send), but ignores the stream's window.
+    pub fn flood(&self, id: u32, bytes: &[u8]) {
+        self.send_within(|state| state.window, id, bytes);
+    }
+
+    fn send_within(&self, window: impl Fn(&ConnectionState) -> usize, id: u32, bytes: &[u8]) {
         for part in bytes.chunks(FRAME_BYTES_MAX) {
-            self.wait("the window opens", |state| state.window >= part.len() || state.is_closed);
+            self.wait("the window opens", |state| window(state) >= part.len() || state.has_ended(id));
             let mut state = lock(&self.state);
-            if state.is_closed || state.streams.get(&id).is_some_and(|response| response.has_ended) {
+            if state.has_ended(id) {
                 return;
             }
             state.window -= part.len();
+            *state.stream_credits.entry(id).or_default() -= part.len().cast_signed();
             drop(state);
             write(&self.socket, DATA, 0, id, part);
         }
@@ -125,7 +155,7 @@ impl Client {
     pub fn call(&mut self, method: &str, fields: &[u8]) -> usize {
         let id = self.start_call(method, fields);
         self.finish(id);
-        self.wait(method, |state| state.is_closed || state.streams.get(&id).is_some_and(|response| response.has_ended));
+        self.wait(method, |state| state.has_ended(id));
         lock(&self.state).streams.remove(&id).unwrap_or_default().bytes
     }
 
@@ -180,9 +210,17 @@ fn read_frames(mut reader: impl Read, socket: &Mutex<TcpStream>, state: &Mutex<C
         let id = number(&head[5..]);
         reader.read_exact(&mut payload)?;
         match kind {
-            SETTINGS if flags != ACK => write(socket, SETTINGS, ACK, 0, &[]),
+            SETTINGS if flags != ACK => {
+                if let Some(setting) = payload.chunks(6).find(|setting| setting.starts_with(&INITIAL_WINDOW_SIZE)) {
+                    lock(state).initial_stream_window = number(&setting[INITIAL_WINDOW_SIZE.len()..]);
+                }
+                write(socket, SETTINGS, ACK, 0, &[]);
+            }
             PING => write(socket, PING, ACK, 0, &payload),
             WINDOW_UPDATE if id == 0 => lock(state).window += number(&payload),
+            WINDOW_UPDATE => {
+                *lock(state).stream_credits.entry(id as u32).or_default() += number(&payload).cast_signed();
+            }
             DATA | HEADERS | RESET => {
                 let mut state = lock(state);
                 let response = state.streams.entry(id as u32).or_default();

@@ -148,7 +148,7 @@ fn incomplete_large_messages_stay_within_the_memory_limit() {
     }
     fixture.wait_for_queue("requests", 900);
     for id in &ids {
-        client.send(*id, &whole[100..500_000]);
+        client.flood(*id, &whole[100..500_000]);
     }
     fixture.assert_serves_within_the_limit();
 }
