@@ -54,8 +54,8 @@ async fn create(connection: Arc<Connection>, start: &WatchStart) -> Result<OpenC
         range_end: start.range_end.clone(),
         start_revision: start.after.saturating_add(1).try_into().unwrap_or(i64::MAX),
         prev_kv: start.with_previous,
-        // A revision may exceed the size limit of a message. But etcd takes time for a fragment that is quadratic in its
-        // events, and its limit is 2 GiB.
+        // A revision may exceed the size limit of a message. But etcd's limit is 2 GiB, and the time that it takes to
+        // build a fragment is quadratic in the events.
         fragment: connection.is_quorate(),
         ..WatchCreate::default()
     };
