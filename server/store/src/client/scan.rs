@@ -61,6 +61,7 @@ fn next_request(request: RangeRequest, page: &RangeResponse) -> Option<RangeRequ
     Some(RangeRequest { key: [&last.key[..], b"\0"].concat().into(), limit: limit as i64, ..request })
 }
 
+#[cfg(test)]
 #[tokio::test]
 async fn page_that_is_too_large_is_read_in_smaller_ones() {
     let range = |request: RangeRequest| async move {
