@@ -73,6 +73,20 @@ fn own_state_machine_is_restored_to_a_log_index_with_higher_fences() {
     });
 }
 
+/// An operator waits for a lag of zero before stopping a cluster.
+#[test]
+fn lag_counts_a_write_as_soon_as_it_is_acknowledged() {
+    run(async {
+        let dir = TempDir::new().unwrap();
+        let node = start(&archiving(dir.path(), "node")).await;
+        let lag = || node.backup_status().unwrap().lag;
+        until("all is archived", async || lag().is_zero()).await;
+        node.write("key:1".into()).await.unwrap();
+        assert!(!lag().is_zero());
+        node.stop().await.unwrap();
+    });
+}
+
 /// As after a volume snapshot: the cluster keeps its id, and writes other entries at the same indexes.
 #[test]
 fn rolled_back_disk_starts_a_new_timeline() {

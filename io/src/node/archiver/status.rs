@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use std::{fmt, io};
 
-use quorate_core::archive::{Point, TimelineId};
+use quorate_core::archive::{MarkRecorder, Point, TimelineId};
 
-use super::Archiver;
+use super::{Archiver, POLL_INTERVAL};
 use crate::platform::Instant;
 use crate::sync::lock;
 
@@ -76,7 +76,7 @@ impl Archiver {
             url: self.config.url().to_owned(),
             recipients: self.config.recipients().to_vec(),
             interval: self.config.interval,
-            lag: state.marks.oldest_change().map_or(Duration::ZERO, |at| self.started.elapsed().saturating_sub(at)),
+            lag: self.lag(&state.marks),
             archived_index: state.marks.archived(),
             timeline: listed.map(|listed| listed.timeline),
             newest_base: listed.and_then(|listed| listed.head.newest_base()).map(|base| base.point),
@@ -85,6 +85,16 @@ impl Archiver {
             failures: stats.failures,
             gaps: stats.gaps,
         }
+    }
+
+    fn lag(&self, marks: &MarkRecorder) -> Duration {
+        let uptime = self.started.elapsed();
+        let view = self.ctx.store.view();
+        // Zero tells an operator that the cluster can be stopped, so a change counts before it has a mark.
+        let lacks_mark = view.applied().is_some_and(|last| marks.is_change(last.index, view.digest()));
+        let Some(observed_at) = marks.oldest_change().or(lacks_mark.then_some(uptime)) else { return Duration::ZERO };
+        let made_at = observed_at.saturating_sub(POLL_INTERVAL);
+        uptime.saturating_sub(made_at)
     }
 }
 
