@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import random
 import tempfile
 import time
 from pathlib import Path
@@ -13,6 +14,7 @@ from harness.load import cpu_s
 from harness.s3 import Minio
 
 TURNS = int(os.environ.get("TURNS", 7))
+SETS = int(os.environ.get("SETS", 3))
 SECONDS = 10
 OUTAGE_MINUTES = int(os.environ.get("OUTAGE_MINUTES", 10))
 MEMORY_LIMIT_MIB = 512
@@ -78,30 +80,49 @@ def take_turn(cluster, rate):
     return turn
 
 
+def take_turns(clusters, rate):
+    """The turns of each cluster. The order changes, because a turn leaves work to the disk."""
+    rows = {name: [] for name in clusters}
+    for _ in range(TURNS):
+        for name in random.sample(list(clusters), len(clusters)):
+            rows[name].append(take_turn(clusters[name], rate))
+    return rows
+
+
+def measure_set(binary, rate):
+    """Returns the turns of three new clusters, and their peak memory."""
+    with remote_bucket() as server, contextlib.ExitStack() as stack:
+        url = f"{server.url}/cost"
+        # The control differs from the first only by chance, so it shows the error of the method.
+        extra_flags = {"no archive": [], "control": [], "archive": backup_flags(url)}
+        clusters = {}
+        for name, flags in extra_flags.items():
+            clusters[name] = stack.enter_context(Cluster(binary, name, FLAGS + flags, server.environment()))
+            run_load(clusters[name], rate)
+            clusters[name].freeze()
+        rows = take_turns(clusters, rate)
+        archiving = clusters["archive"]
+        archiving.thaw()
+        archiving.wait_archived()
+        assert not archiving.run("backup", "list", url)["timelines"][0]["gaps"]
+        return rows, {name: cluster.peak_mib() for name, cluster in clusters.items()}
+
+
 def cost(binary):
-    with remote_bucket() as server, Cluster(binary, "plain", FLAGS) as plain:
-        rate = half_of_full_load(plain)
-        plain.freeze()
-        with Cluster(binary, "archiving", FLAGS + backup_flags(f"{server.url}/cost"), server.environment()) as archiving:
-            # Both stores get the same history.
-            half_of_full_load(archiving)
-            archiving.wait_archived()
-            archiving.freeze()
-            rows = {"no archive": [], "archive": []}
-            for _ in range(TURNS):
-                rows["no archive"].append(take_turn(plain, rate))
-                rows["archive"].append(take_turn(archiving, rate))
-            archiving.thaw()
-            archiving.wait_archived()
-            assert not archiving.run("backup", "list", f"{server.url}/cost")["timelines"][0]["gaps"]
-            memory = f"peak memory: {plain.peak_mib()} MiB without and {archiving.peak_mib()} MiB with an archive"
-    return f"{table(rows)}\n{memory}\n{base_cost(binary, rate)}"
+    with Cluster(binary, "full", FLAGS) as cluster:
+        rate = half_of_full_load(cluster)
+    sets = [measure_set(binary, rate) for _ in range(SETS)]
+    names = list(sets[0][0])
+    rows = {name: [turn for turns, _ in sets for turn in turns[name]] for name in names}
+    memory = ", ".join(f"{name} {max(peaks[name] for _, peaks in sets)} MiB" for name in names)
+    return f"{table(rows)}\npeak memory: {memory}"
 
 
-def base_cost(binary, rate):
+def base(binary):
     """The first base of a larger store, while the bucket is unreachable until the load runs."""
     megabytes = int(os.environ.get("MEGABYTES", 2000))
     with remote_bucket() as server, Cluster(binary, "base", FLAGS, server.environment()) as cluster:
+        rate = half_of_full_load(cluster)
         cluster.fill(megabytes * 1_000_000 // 2048)
         rows = {"no archive": [run_load(cluster, rate) for _ in range(3)], "during a base": []}
         server.freeze()

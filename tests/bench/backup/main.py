@@ -5,7 +5,7 @@ import sys
 import traceback
 
 from harness.s3 import Garage, Minio
-from load import cost, outage
+from load import base, cost, outage
 from restore import restore
 from servers import round_trip
 
@@ -13,6 +13,7 @@ CASES = {
     "minio": lambda binary: round_trip(binary, Minio(os.environ["MINIO"], ".")),
     "garage": lambda binary: round_trip(binary, Garage(os.environ["GARAGE"], ".")),
     "cost": cost,
+    "base": base,
     "outage": outage,
     "restore": restore,
 }
