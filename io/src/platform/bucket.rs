@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -48,6 +49,10 @@ pub trait Bucket: Debug + Send + Sync + 'static {
 
     /// Deletes an object, if it exists.
     fn delete(&self, name: &str) -> BoxFuture<'static, io::Result<()>>;
+
+    /// The CPU time that uploads have used since the last call, for encryption, checksums and sending. It excludes
+    /// waits for the storage, so a distant bucket costs no more than a near one.
+    fn take_upload_cpu_time(&self) -> Duration;
 }
 
 /// All pages of a [listing](Bucket::list).

@@ -100,7 +100,7 @@ impl Archiver {
         let upload = async {
             // A base that is ahead of the log would look like the end of a gap.
             self.upload_log_up_to(name.point.index).await?;
-            self.put(ObjectName::Base(timeline, name), body.boxed()).await
+            self.put(ObjectName::Base(timeline, name), BackgroundKind::Backup, body.boxed()).await
         };
         let bytes = match Runtime::select2(Box::pin(upload), Box::pin(self.base_is_too_costly())).await {
             Select2::First(uploaded) => uploaded?,

@@ -116,11 +116,11 @@ impl Archiver {
             let checksum = self.entry_checksum(last.index).await.inspect_err(&note_failure)?;
             let name = LogName { last, first, checksum };
             let (encoder, start) = ObjectEncoder::start(ObjectName::Log(timeline, name), &marks);
-            let job = self.ctx.store.background_job(BackgroundKind::Backup);
+            let job = self.ctx.store.background_job(BackgroundKind::LogArchive);
             let blocks = LogBlocks { log: self.ctx.log.clone(), job, next: first, last: last.index };
             let blocks = stream::try_unfold((blocks, Some(encoder)), LogBlocks::next).inspect_err(note_failure);
-            let bytes =
-                self.put(ObjectName::Log(timeline, name), stream::iter([Ok(start)]).chain(blocks).boxed()).await?;
+            let body = stream::iter([Ok(start)]).chain(blocks).boxed();
+            let bytes = self.put(ObjectName::Log(timeline, name), BackgroundKind::LogArchive, body).await?;
             Ok(Stored { name, bytes })
         };
         let uploaded: io::Result<_> = uploaded.await;

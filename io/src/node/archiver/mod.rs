@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join3;
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_core::archive::{Head, MarkRecorder, ObjectName, TimelineId};
 
 pub use self::status::BackupStatus;
@@ -34,6 +34,7 @@ use super::leadership::LeaderState;
 use super::reads::ReadPath;
 use crate::platform::bucket::{Bucket, ObjectBody};
 use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
+use crate::raft::state_machine::{BackgroundJob, BackgroundKind};
 use crate::sync::lock;
 use crate::tuning::node::ARCHIVER;
 
@@ -125,8 +126,9 @@ impl Archiver {
         state.listed.as_mut().filter(|listed| listed.timeline == timeline).map(|listed| change(&mut listed.head))
     }
 
-    /// Uploads an object, and returns its size before encryption.
-    async fn put(&self, name: ObjectName, body: ObjectBody) -> io::Result<u64> {
+    /// Uploads an object, and returns its size before encryption. The bucket's work counts as a job of this kind.
+    async fn put(&self, name: ObjectName, kind: BackgroundKind, body: ObjectBody) -> io::Result<u64> {
+        let body = charge_bucket(self.bucket.clone(), self.ctx.store.background_job(kind), body);
         let size = Arc::new(Mutex::new(0));
         let counted = size.clone();
         let body = body.inspect_ok(move |piece| *lock(&counted) += piece.len() as u64);
@@ -145,6 +147,16 @@ impl Archiver {
             None => {}
         }
     }
+}
+
+/// Subjects the bucket to the background budget: it gets the next piece only after the pause for its work so far.
+fn charge_bucket(bucket: Arc<dyn Bucket>, job: BackgroundJob, body: ObjectBody) -> ObjectBody {
+    let pieces = stream::unfold((bucket, job, body), |(bucket, mut job, mut body)| async move {
+        job.pause_after(bucket.take_upload_cpu_time()).await;
+        let piece = body.next().await?;
+        Some((piece, (bucket, job, body)))
+    });
+    pieces.boxed()
 }
 
 /// How long work may take that uploads this many bytes.

@@ -35,8 +35,10 @@ pub enum BackgroundKind {
     Rewrite,
     /// Freeing the space of obsolete files.
     Removal,
-    /// A snapshot for a client.
+    /// A snapshot for a client, or a base for the archive.
     Backup,
+    /// The upload of the log to the archive.
+    LogArchive,
     /// The scrubber, which also has a rate of its own.
     Scrub,
 }
@@ -45,8 +47,8 @@ impl BackgroundKind {
     /// The shortest and the longest pause after this much work.
     fn pause_bounds(self, worked: Duration) -> (Duration, Duration) {
         match self {
-            // The cluster lacks a replica meanwhile, and the transfer must be faster than the writes.
-            Self::Transfer => (Duration::ZERO, worked),
+            // These must be faster than the writes, or the cluster lacks a replica, or the archive gets a gap.
+            Self::Transfer | Self::LogArchive => (Duration::ZERO, worked),
             // Linearizable reads queue behind a tick, too. Clients wait for expiries and sweeps.
             Self::Ticks => (worked, 3 * worked),
             // Commits share its worker, and nobody waits for it. A long pause would lengthen its next step.
@@ -183,7 +185,7 @@ impl StateMachineStore {
 
 #[cfg(test)]
 mod tests {
-    use super::BackgroundKind::{Backup, Removal, Rewrite, Ticks, Transfer};
+    use super::BackgroundKind::{Backup, LogArchive, Removal, Rewrite, Ticks, Transfer};
     use super::*;
 
     const STEP: Duration = Duration::from_millis(5);
@@ -216,7 +218,7 @@ mod tests {
 
     #[test]
     fn every_job_keeps_its_share_however_long_writes_wait() {
-        assert_eq!(shares([Transfer, Ticks, Removal, Rewrite, Backup], 1_000), [50, 25, 25, 12, 12]);
+        assert_eq!(shares([Transfer, LogArchive, Ticks, Removal, Rewrite, Backup], 1_000), [50, 50, 25, 25, 12, 12]);
     }
 
     #[test]

@@ -6,19 +6,22 @@
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, Read};
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::task::Poll;
+use std::time::Duration;
 use std::{fmt, mem, thread};
 
 use bytes::Bytes;
 use futures_util::future::{self, BoxFuture, Either};
 use futures_util::{FutureExt, StreamExt, stream};
+use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::blocking::{BlockingBucket, is_valid_name};
 use super::cancellation::{CancelOnDrop, Cancellation, cancelled};
 use super::encryption::Encryption;
 use crate::platform::bucket::{Bucket, ListingPage, ObjectBody};
+use crate::sync::lock;
 
 /// The capacity of the channel between a future and its thread.
 const PIECES_IN_FLIGHT: usize = 4;
@@ -36,6 +39,8 @@ struct BucketParts {
     storage: Box<dyn BlockingBucket>,
     encryption: Encryption,
     threads: Arc<Semaphore>,
+    /// Not yet taken by [`Bucket::take_upload_cpu_time`].
+    upload_cpu_time: Mutex<Duration>,
 }
 
 /// A message to the thread of a `put`. A channel that closes without `End` is a cancellation.
@@ -53,7 +58,7 @@ struct RunningCall<T> {
 impl ThreadedBucket {
     pub(super) fn new(url: String, storage: Box<dyn BlockingBucket>, encryption: Encryption) -> Self {
         let threads = Arc::new(Semaphore::new(THREADS_MAX));
-        Self(Arc::new(BucketParts { url, storage, encryption, threads }))
+        Self(Arc::new(BucketParts { url, storage, encryption, threads, upload_cpu_time: Mutex::default() }))
     }
 
     /// Starts the thread of a call. Its errors begin with the verb and the URL of `name`.
@@ -145,6 +150,10 @@ impl Bucket for ThreadedBucket {
             call.result().await
         })
     }
+
+    fn take_upload_cpu_time(&self) -> Duration {
+        mem::take(&mut *lock(&self.0.upload_cpu_time))
+    }
 }
 
 impl<T> RunningCall<T> {
@@ -161,16 +170,25 @@ impl BucketParts {
         cancellation: &Cancellation,
     ) -> io::Result<()> {
         check_name(name)?;
+        let mut counted = thread_cpu_time();
+        let mut count_cpu_time = || {
+            let used = thread_cpu_time();
+            *lock(&self.upload_cpu_time) += used.saturating_sub(counted);
+            counted = used;
+        };
         let mut object = self.storage.put(name, cancellation)?;
         self.encryption.encrypt(&mut object, |writer| {
             while let BodyMessage::Piece(piece) = body.blocking_recv().ok_or_else(cancelled)? {
                 cancellation.check()?;
                 writer.write_all(&piece)?;
+                count_cpu_time();
             }
             Ok(())
         })?;
         cancellation.check()?;
-        object.commit()
+        let committed = object.commit();
+        count_cpu_time();
+        committed
     }
 
     fn read_object(&self, name: &str, body: &mpsc::Sender<Bytes>, cancellation: &Cancellation) -> io::Result<()> {
@@ -223,6 +241,10 @@ async fn yield_once() {
         Poll::Pending
     })
     .await;
+}
+
+fn thread_cpu_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
 }
 
 fn check_name(name: &str) -> io::Result<()> {

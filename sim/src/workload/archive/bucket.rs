@@ -174,6 +174,11 @@ impl Bucket for SimBucket {
     fn delete(&self, name: &str) -> BoxFuture<'static, io::Result<()>> {
         Box::pin(self.clone().change(name.to_owned(), None))
     }
+
+    /// Simulated work takes no time, so this stands for it: uploads then pause while writes wait.
+    fn take_upload_cpu_time(&self) -> Duration {
+        Duration::from_micros(200)
+    }
 }
 
 impl BucketState {

@@ -68,3 +68,13 @@ async fn put_removes_only_stale_temporary_files() {
     open_directory(root.path(), &Keys::default()).put("a", body_of(b"")).await.unwrap();
     assert_eq!(files.map(|(name, _)| root.path().join(name).exists()), [false, true, true]);
 }
+
+#[tokio::test]
+async fn the_cpu_time_of_an_upload_is_reported_once() {
+    let root = tempfile::tempdir().unwrap();
+    let bucket = open_directory(root.path(), &Keys::default());
+    bucket.put("a", body_of(&content(1_000_000))).await.unwrap();
+    assert!(!bucket.take_upload_cpu_time().is_zero());
+    read(&bucket, "a").await.unwrap();
+    assert!(bucket.take_upload_cpu_time().is_zero());
+}
