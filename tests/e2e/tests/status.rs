@@ -166,6 +166,21 @@ fn status_names_a_member_without_continuous_backup() {
 }
 
 #[test]
+fn status_does_not_vouch_for_the_archive_without_a_leader() {
+    let mut cluster = Cluster::new("status-archive-leaderless", 3);
+    let url = format!("file://{}", cluster.directory().path().join("archive").display());
+    cluster.flags = vec![format!("--backup-to={url}"), "--backup-unencrypted".into(), "--backup-interval=100ms".into()];
+    for index in 0..3 {
+        cluster.start(index);
+    }
+    wait_cli(&cluster.nodes[0], "status", 0, &["every write is archived"]);
+    cluster.nodes[1].kill();
+    cluster.nodes[2].kill();
+    let text = wait_cli(&cluster.nodes[0], "status", 12, &["There is no quorum", &url]);
+    assert!(!text.contains("every write is archived"), "{text}");
+}
+
+#[test]
 fn a_single_node_is_healthy_until_its_quota_is_reached() {
     let cluster = Cluster::started("status-single", 1);
     let node = &cluster.nodes[0];

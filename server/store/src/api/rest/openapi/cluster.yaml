@@ -536,7 +536,7 @@ components:
         encrypted: {type: boolean}
         lag_seconds:
           $ref: "common.yaml#/components/schemas/Count"
-          description: The age of the oldest write that is not archived; 0 if there is none.
+          description: The age of the oldest write that is not archived; 0 if there is none. Without a leader it can be too low.
         newest_base: {oneOf: [{$ref: "#/components/schemas/ArchiveBase"}, {type: "null"}]}
         error: {type: [string, "null"], description: What currently fails at the leader. Only root gets the details.}
     ArchiveBase:
