@@ -51,7 +51,7 @@ pub trait Bucket: Debug + Send + Sync + 'static {
     fn delete(&self, name: &str) -> BoxFuture<'static, io::Result<()>>;
 
     /// The CPU time that uploads have used since the last call, for encryption, checksums and sending. It excludes
-    /// waits for the storage, so a distant bucket costs no more than a near one.
+    /// waits for the storage, so a distant bucket costs no more than a near one. Concurrent uploads share the sum.
     fn take_upload_cpu_time(&self) -> Duration;
 }
 

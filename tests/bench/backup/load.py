@@ -124,6 +124,8 @@ def base(binary):
     with remote_bucket() as server, Cluster(binary, "base", FLAGS, server.environment()) as cluster:
         rate = half_of_full_load(cluster)
         cluster.fill(megabytes * 1_000_000 // 2048)
+        # The disk is still busy with the fill.
+        run_load(cluster, rate, seconds=30)
         rows = {"no archive": [run_load(cluster, rate) for _ in range(3)], "during a base": []}
         server.freeze()
         cluster.restart_with(backup_flags(f"{server.url}/base"))

@@ -89,17 +89,17 @@ impl Archiver {
         let first = listed.head.next_index()?;
         let mut marks = Vec::new();
         let mut bytes = 0;
-        let mut is_full = false;
         for mark in state.marks.marks_from(first, listed.head.last_log().map(|log| log.last.revision)) {
             marks.push(mark);
             bytes = self.ctx.log.bytes_within(first, mark.point.index);
-            is_full = ARCHIVER.object_bytes.is_reached_by(bytes);
-            if is_full {
+            if ARCHIVER.object_bytes.is_reached_by(bytes) {
                 break;
             }
         }
         let is_time = history.uploaded_at.is_none_or(|at| at.elapsed() >= self.config.interval);
-        let is_due = is_full || is_time || state.marks.is_requested(first);
+        // Short uploads delay requests less. If the bucket is slow, more waits for the next one, so it still keeps up.
+        let is_large = bytes >= ARCHIVER.object_bytes.get() / 4;
+        let is_due = is_large || is_time || state.marks.is_requested(first);
         (is_due && !marks.is_empty()).then_some(LogUpload { timeline: listed.timeline, first, marks, bytes })
     }
 
