@@ -15,7 +15,7 @@ quorate_core::tuning! {
 
     /// Continuous backup. `quorate_core::tuning::ARCHIVE` has the thresholds of its decisions.
     pub(crate) const ARCHIVER: ArchiverTuning = "archiver" {
-        /// The size at which the log is cut into objects. A quarter of it is uploaded before the interval has passed.
+        /// The largest object of the log. An upload starts early once a quarter of this size is waiting.
         object_bytes: usize = 7 << 20, drawn 256..=8 << 10;
         /// The entries that are read and compressed in one step.
         block_bytes: usize = 256 << 10, drawn 64..=1 << 10;

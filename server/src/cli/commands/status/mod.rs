@@ -154,7 +154,7 @@ fn summary_rows(health: &ClusterHealth, member: Option<&MemberHealth>, console: 
     let used = quota.used_bytes.map_or_else(String::new, |used| format!("; {} are used", bytes(used)));
     let limit = if quota.quota_bytes == 0 { "none".to_owned() } else { bytes(quota.quota_bytes) };
     lines.push(line("To upgrade", describe(&health.upgrade)));
-    lines.extend(health.archive.as_ref().map(|status| line("Archive", archive(status, health.leader.is_some()))));
+    lines.extend(health.archive.as_ref().map(|status| line("Archive", archive(status))));
     lines.extend([
         line("Last backup", health.last_backup.as_ref().map_or_else(|| "none is known".to_owned(), backup)),
         line("Quota", limit + &used),
@@ -177,14 +177,13 @@ fn certificates(health: &ClusterHealth) -> String {
 }
 
 /// The findings show the leader's error.
-fn archive(status: &ArchiveStatus, has_leader: bool) -> String {
+fn archive(status: &ArchiveStatus) -> String {
     let url = status.url.as_deref().unwrap_or("only root can see the URL");
     let encryption = if status.encrypted { "encrypted" } else { "not encrypted" };
     let lag = match status.lag_seconds {
-        0 if has_leader => "every write is archived".to_owned(),
-        // The members that respond may lack the last writes themselves.
-        0 => "the lag is unknown without a leader".to_owned(),
-        seconds => format!("lacks the writes of the last {}", age(seconds)),
+        None => "the lag is unknown without a leader".to_owned(),
+        Some(0) => "every write is archived".to_owned(),
+        Some(seconds) => format!("lacks the writes of the last {}", age(seconds)),
     };
     format!("{url}, {encryption}; {lag}")
 }

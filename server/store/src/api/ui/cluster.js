@@ -18,7 +18,7 @@ export function cluster(main, signal) {
         figure('Revision', count(health.revision), `as ${health.node} has it`),
         quota(health.quota)),
       card('Members', members(health)),
-      health.archive && archive(health.archive, health.leader),
+      health.archive && archive(health.archive),
       h('div.columns', backup(health), card('Can I upgrade now?', h('p', safety(health.upgrade, 'Yes', 'No')))),
       health.members.some(member => member.scrub) && card('Scrubber', scrubbers(health.members)),
       health.certificates.length > 0 && card('Certificates', certificates(health.certificates)));
@@ -132,9 +132,8 @@ function certificates(all) {
 }
 
 /** The verdict reports a lag that is too high, and the leader's error. */
-function archive({ url, encrypted, lag_seconds, newest_base, error }, leader) {
-  // Without a leader, the members that respond may lack the last writes themselves.
-  const noLag = leader ? 'none' : 'unknown';
+function archive({ url, encrypted, lag_seconds, newest_base, error }) {
+  const noLag = lag_seconds == null ? 'unknown' : 'none';
   const cells = [
     url == null ? h('span.muted', 'only root can see the URL') : h('span.mono', url),
     encrypted ? badge('good', 'encrypted') : badge('warn', 'not encrypted'),

@@ -19,7 +19,7 @@ pub(super) fn status(facts: &ClusterFacts) -> Option<ArchiveStatus> {
         url: facts.is_for_root.then(|| archive.url.clone()),
         encrypted: reports(facts).all(|report| !report.recipients.is_empty()),
         // Rounded up, so that 0 means that every write is archived.
-        lag_seconds: lag_ms(facts).div_ceil(1000),
+        lag_seconds: facts.leader().map(|leader| lag_ms(facts, leader).div_ceil(1000)),
         newest_base: archive.newest_base.clone(),
         error: leaders.and_then(|archive| error(facts, archive)),
     })
@@ -38,12 +38,12 @@ fn reports(facts: &ClusterFacts) -> impl Iterator<Item = &ArchiveReport> {
     facts.members.iter().filter_map(|member| member.archive.as_ref())
 }
 
-/// The largest lag, because a member knows of no write before its own start.
-fn lag_ms(facts: &ClusterFacts) -> u64 {
+/// The largest lag, because a member knows of no write before its own start. Without a leader the lag is unknown: the
+/// members that respond may lack the last writes themselves.
+fn lag_ms(facts: &ClusterFacts, leader: &MemberFacts) -> u64 {
     // A member that is cut off does not learn of uploads.
-    let is_informed = |member: &&MemberFacts| {
-        facts.leader().is_some_and(|leader| member.id == leader.id || !member.is_behind && member.is_linked_to(leader))
-    };
+    let is_informed =
+        |member: &&MemberFacts| member.id == leader.id || !member.is_behind && member.is_linked_to(leader);
     let informed = facts.members.iter().filter(is_informed).filter_map(|member| member.archive.as_ref());
     let lag_ms = informed.map(|report| report.lag_ms).max();
     lag_ms.or_else(|| reports(facts).map(|report| report.lag_ms).min()).unwrap_or(0)
@@ -94,7 +94,7 @@ fn uploads(facts: &ClusterFacts) -> Option<HealthFinding> {
     let leader = facts.leader()?;
     let archive = leader.archive.as_ref()?;
     let name = &leader.name;
-    let lag = Duration::from_millis(lag_ms(facts));
+    let lag = Duration::from_millis(lag_ms(facts, leader));
     let is_late = lag > Duration::from_millis(archive.interval_ms) + LAG_ALLOWANCE;
     let lacks = format!("The archive lacks the writes of the last {}.", age(lag.as_secs()));
     if let Some(error) = error(facts, archive) {

@@ -168,8 +168,8 @@ pub struct ArchiveStatus {
     pub url: Option<String>,
     /// Whether every responding member with continuous backup encrypts.
     pub encrypted: bool,
-    /// The age of the oldest write that is not archived; 0 if there is none. Without a leader it can be too low.
-    pub lag_seconds: u64,
+    /// The age of the oldest write that is not archived; 0 if there is none. `None` without the leader's report.
+    pub lag_seconds: Option<u64>,
     /// `None` before the first one, or without the leader's report.
     pub newest_base: Option<ArchiveBase>,
     /// What currently fails at the leader. Only root gets the details.

@@ -287,7 +287,7 @@ fn problems_of_the_archive_degrade_health_but_leave_operations_safe() {
 
 #[test]
 fn the_lag_of_the_archive_comes_from_the_members_that_hear_the_leader() {
-    for (members, lag_seconds) in [("v v v", 600), ("v v vb", 2), ("v v v1", 2), ("vu vx vx", 0)] {
+    for (members, lag_seconds) in [("v v v", Some(600)), ("v v vb", Some(2)), ("v v v1", Some(2)), ("vu vx vx", None)] {
         let facts = with_archive(archiving(members), 1, |it| it.lag_ms = 1_200);
         let facts = with_archive(facts, 3, |it| it.lag_ms = 600_000);
         assert_eq!(evaluate(&facts).archive.map(|it| it.lag_seconds), Some(lag_seconds), "{members}");

@@ -535,8 +535,8 @@ components:
         url: {type: [string, "null"], description: Null unless the caller has the role root.}
         encrypted: {type: boolean}
         lag_seconds:
-          $ref: "common.yaml#/components/schemas/Count"
-          description: The age of the oldest write that is not archived; 0 if there is none. Without a leader it can be too low.
+          oneOf: [{$ref: "common.yaml#/components/schemas/Count"}, {type: "null"}]
+          description: The age of the oldest write that is not archived; 0 if there is none, and null without a leader.
         newest_base: {oneOf: [{$ref: "#/components/schemas/ArchiveBase"}, {type: "null"}]}
         error: {type: [string, "null"], description: What currently fails at the leader. Only root gets the details.}
     ArchiveBase:
