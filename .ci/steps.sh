@@ -28,19 +28,27 @@ step_prepare() {
 }
 
 step_test() {
-    timeout 4200 cargo test --workspace --locked --no-fail-fast
+    with_lints timeout 4200 cargo test --workspace --locked --no-fail-fast
 }
 
 step_fmt() {
     cargo fmt --all --check
 }
 
-# Runs clippy on all targets, and rustdoc on the published libraries.
+# Fails for any warning of rustc, clippy or rustdoc. After `test`, it compiles only the benchmarks.
 step_lint() {
+    local findings
     need jq jq
-    find_published Cargo.toml
-    DOCUMENTED_PACKAGES="${published[*]#--package=}" DOCUMENTATION_DIR="$scratch/documentation" \
-        RUSTC_WORKSPACE_WRAPPER="$PWD/.ci/rustc-lint" cargo build --workspace --all-targets --locked
+    findings="$(with_lints cargo build --workspace --all-targets --locked --message-format json | jq -r '
+        if .reason == "compiler-message" then
+            .message.rendered
+        elif .reason == "compiler-artifact" and .target.kind == ["lib"] and (.target.test | not)
+            and (.package_id | startswith("path+")) then
+            "\(.manifest_path): remove `test = false`, or clippy does not see this library"
+        else
+            empty
+        end')" || { echo "$findings" && exit 1; }
+    [ -z "$findings" ] || { echo "$findings" && exit 1; }
 }
 
 # Checks the dependencies against deny.toml.
@@ -200,7 +208,7 @@ step_embedding() {
 
 # The handle against real etcd, and a project that is only a client.
 step_handle() {
-    with_tools tests/compat/run handle
+    with_lints with_tools tests/compat/run handle
     with_tools tests/docs/client/run
 }
 

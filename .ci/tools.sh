@@ -31,10 +31,15 @@ from_crates() {
     PATH="$root/bin:$PATH"
 }
 
+# with_lints <command...>: runs a command whose builds of the workspace are those of the steps `test` and `lint`.
+with_lints() {
+    RUSTC_WORKSPACE_WRAPPER="$PWD/.ci/rustc-lint" "$@"
+}
+
 # Sets $quorate to the binary that the tests use. After the step `test`, nothing has to be built.
 need_test_binary() {
     quorate="$CARGO_TARGET_DIR/debug/quorate"
-    cargo test --quiet --no-run --workspace --test process --locked
+    with_lints cargo test --quiet --no-run --workspace --test process --locked
 }
 
 # Sets $quorate to the binary that users build, and that published benchmarks measure.
@@ -47,6 +52,6 @@ need_release_binary() {
 selected_tests() {
     local output
     output="$(mktemp -p "$scratch")"
-    timeout 2700 cargo test --workspace --locked "$@" 2>&1 | tee "$output"
+    with_lints timeout 2700 cargo test --workspace --locked "$@" 2>&1 | tee "$output"
     grep -aq '^test result: ok\. [1-9]' "$output" || { echo "FAILED: no test matches: $*" && exit 1; }
 }
