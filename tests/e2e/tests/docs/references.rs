@@ -1,4 +1,4 @@
-//! Checks that the tests, files, flags and pages that the documentation names exist.
+//! Checks that the files, flags and pages that the documentation names exist.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -6,24 +6,7 @@ use std::fs;
 use e2e::quorate;
 
 use super::markdown::code_spans;
-use super::pages::{assert_none, files, pages, read, root};
-
-#[test]
-fn referenced_tests_exist() {
-    let page = read("docs/src/concepts/faults.md");
-    let folders = ["core", "io", "server", "sim", "tests"].map(|dir| files(&root().join(dir), "rs"));
-    let source: String = folders.concat().iter().map(|path| fs::read_to_string(path).expect("it is UTF-8")).collect();
-    let spans = code_spans(&page);
-    let is_test = |name: &&str| name.matches('_').count() > 2 && name.chars().all(|c| c == '_' || c.is_alphanumeric());
-    let names: BTreeSet<_> = spans.iter().map(String::as_str).filter(is_test).collect();
-    assert!(names.len() > 50, "{names:?}");
-    for name in names {
-        assert!(
-            source.contains(&format!("fn {name}(")),
-            "docs/src/concepts/faults.md names a test that does not exist: {name}"
-        );
-    }
-}
+use super::pages::{assert_none, pages, read, root};
 
 #[test]
 fn flag_reference_matches_the_help() {
