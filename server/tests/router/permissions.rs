@@ -1,5 +1,6 @@
-//! Calls every route as four different callers. The result must equal the table in `docs/src/reference/permissions.md`,
-//! so a new route cannot be forgotten. `QUORATE_BLESS=1` rewrites the table.
+//! Calls every route as four different callers. The result must equal the golden file `permissions.txt`, so a new route
+//! cannot be forgotten. `QUORATE_BLESS=1` rewrites the file. The rules in `docs/src/reference/permissions.md` must
+//! predict every row.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -154,7 +155,7 @@ async fn rows(
 }
 
 #[tokio::test]
-async fn documented_permission_table_matches_the_routers() {
+async fn golden_permission_table_matches_the_routers() {
     let server = Server::start().await;
     let own = rows(None, routes(&server).await).await;
     let mut sections = BTreeMap::<_, Vec<_>>::new();
@@ -193,14 +194,14 @@ async fn documented_permission_table_matches_the_routers() {
         }
     }
     let tables = ["REST", "gRPC", "JSON gateway", "Dialects"]
-        .map(|name| format!("\n## {name}\n\n{HEAD}{}", sections[name].concat()));
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/src/reference/permissions.md");
-    let page = std::fs::read_to_string(&path).expect("the page is there");
-    let whole = page.split("\n## REST\n").next().unwrap_or_default().to_owned() + &tables.concat();
+        .map(|name| format!("## {name}\n\n{HEAD}{}", sections[name].concat()));
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/router/permissions.txt");
+    let golden = std::fs::read_to_string(&path).expect("the golden file is there");
+    let whole = tables.join("\n");
     if std::env::var_os("QUORATE_BLESS").is_some() {
         std::fs::write(&path, &whole).expect("it can be written");
     } else {
-        let differing: Vec<_> = whole.lines().filter(|line| !page.contains(line)).collect();
-        assert!(whole == page, "the routers do {differing:#?}; if intended, run this test with QUORATE_BLESS=1");
+        let differing: Vec<_> = whole.lines().filter(|line| !golden.contains(line)).collect();
+        assert!(whole == golden, "the routers do {differing:#?}; if intended, run this test with QUORATE_BLESS=1");
     }
 }
