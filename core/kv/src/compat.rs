@@ -2,6 +2,17 @@
 //!
 //! Exhaustive types are frozen here and converted. An enum is aliased with `pub use`, because a type alias would break
 //! `use Enum::Variant`.
+//!
+//! An alias names its successor. These replace the frozen items:
+//!
+//! | released | current |
+//! |---|---|
+//! | `Command`, `Action` | `KvCommand`; propose `encode_for(node.machine_version())` |
+//! | `Response`, `Answer` | `KvResponse`; read it with `decode_for` |
+//! | `Put` | `PutCommand` |
+//! | `Outcome`, `Done` | `KvOutcome` |
+//! | `KeyValue`, `get` | `StoredValue`, `stored` |
+//! | `Scan`, `Page`, `list` | `Listing`, `ListPage`, `Listing::page` |
 
 #![deprecated(note = "renamed or replaced: see the upgrade page of the manual")]
 #![allow(deprecated, missing_docs)]

@@ -5,6 +5,19 @@
 //!
 //! The released plan types are exhaustive, so they are frozen in [`plan`]. Every released item that takes or holds a
 //! plan is a wrapper that converts it.
+//!
+//! An alias names its successor, and a wrapper calls it. These replace the frozen items; `RunPlan::from(&plan)`
+//! converts a plan:
+//!
+//! | released | current |
+//! |---|---|
+//! | `Plan`, `Setup` | `RunPlan`, `NodeSetup` |
+//! | `Fault`, `FaultKind` | `TimedFault`, `FaultSpec` |
+//! | `Report`, `ReportOf` | `RunReport`, `RunReportOf` |
+//! | `Shrinking`, `Shrunk` | `Shrinker`, `ShrunkPlan` |
+//! | `Explained` | `Explanation` |
+//! | `Plans`, `PlanTree` | `AnyPlan`, `ShrinkTree` |
+//! | `harness::find` | `harness::find_violation` |
 
 #![deprecated(note = "renamed or replaced: see the upgrade page of the manual")]
 #![allow(deprecated, missing_docs)]
