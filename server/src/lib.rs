@@ -46,3 +46,6 @@ pub use config::{ConfigError, LogFormat, LogLevel, ServerConfig};
 pub use daemon::signals::{interrupted, interrupted_again};
 pub use daemon::{ServeError, serve};
 pub use quorate_store::api::{Address, AddressError, admit_reserved, app, dialect, etcd, problem};
+
+/// What `--version` prints after the name.
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (commit ", env!("BUILD_COMMIT"), ")");

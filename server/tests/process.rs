@@ -40,7 +40,7 @@ fn flag_overrides_environment_variable() {
 
 #[test]
 fn help_and_version_go_to_stdout() {
-    let version = format!("quorate {}\n", env!("CARGO_PKG_VERSION"));
+    let version = format!("quorate {} (commit {})\n", env!("CARGO_PKG_VERSION"), env!("BUILD_COMMIT"));
     for arg in ["--version", "-version", "-V", "--help"] {
         let run = run(&[arg], &[]);
         assert_eq!((run.code, run.stderr.as_str()), (Some(0), ""));

@@ -94,7 +94,7 @@ enum CliCommand {
 /// and its API at http://127.0.0.1:8080. An address is http://host:port, host:port or :port (every interface). Long
 /// flags may be written with one dash.
 #[derive(Debug, Parser)]
-#[command(name = "quorate", version, max_term_width = 120, allow_negative_numbers = true)]
+#[command(name = "quorate", version = crate::VERSION, max_term_width = 120, allow_negative_numbers = true)]
 #[command(args_conflicts_with_subcommands = true)]
 #[command(after_help = "Examples:
   quorate --data-dir /var/lib/quorate

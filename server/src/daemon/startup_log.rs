@@ -11,6 +11,7 @@ use crate::config::{IgnoredSetting, ServerConfig};
 /// Logs which node starts and whether it has data, so that an operator notices a wrong directory or flag.
 pub(super) fn log_startup(config: &ServerConfig) {
     let version = env!("CARGO_PKG_VERSION");
+    let commit = env!("BUILD_COMMIT");
     let name = config.name.as_str();
     let memory_limit_mib = config.memory_limit() >> 20;
     if let Storage::Dir(dir) = &config.storage {
@@ -19,9 +20,9 @@ pub(super) fn log_startup(config: &ServerConfig) {
             Ok(false) => "new: this node begins with nothing",
             Err(_) => "cannot be read",
         };
-        tracing::info!(version, name, data_dir = %absolute_path(dir), data, memory_limit_mib, "starting");
+        tracing::info!(version, commit, name, data_dir = %absolute_path(dir), data, memory_limit_mib, "starting");
     } else {
-        tracing::info!(version, name, data_dir = "none: all is in memory", memory_limit_mib, "starting");
+        tracing::info!(version, commit, name, data_dir = "none: all is in memory", memory_limit_mib, "starting");
     }
     if let Some(dir) = config.unused_dir.as_deref().filter(|dir| has_data(dir).unwrap_or(false)) {
         tracing::warn!(

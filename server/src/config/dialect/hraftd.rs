@@ -14,7 +14,8 @@ use crate::config::{ConfigResult, Dialect, DialectListener, NAME_RULE, ServerCon
 
 /// A node with the flags and the REST interface of hraftd.
 #[derive(Debug, Parser)]
-#[command(name = "quorate --dialect hraftd", version, max_term_width = 120, mut_arg("inmem", go::switch))]
+#[command(name = "quorate --dialect hraftd", version = crate::VERSION, max_term_width = 120)]
+#[command(mut_arg("inmem", go::switch))]
 pub(crate) struct Args {
     /// Directory for all durable data
     raft_data_path: PathBuf,

@@ -13,7 +13,8 @@ use crate::config::{ConfigResult, Dialect, DialectListener, ServerConfig};
 
 /// A node with the flags and the REST interface of etcd's raftexample. Its data is in ./raftexample-<ID>.
 #[derive(Debug, Parser)]
-#[command(name = "quorate --dialect raftexample", version, max_term_width = 120, mut_arg("join", go::switch))]
+#[command(name = "quorate --dialect raftexample", version = crate::VERSION, max_term_width = 120)]
+#[command(mut_arg("join", go::switch))]
 pub(crate) struct Args {
     /// Id of this node: its position in --cluster, starting at 1
     #[arg(long, default_value_t = 1, value_parser = go::integer::<u64>)]

@@ -21,7 +21,7 @@ enum StoreBackend {
 
 /// A node with the settings and the REST interface of raft-starter. By default it is a single-node cluster.
 #[derive(Debug, Parser)]
-#[command(name = "quorate --dialect raftstarter", version, max_term_width = 120)]
+#[command(name = "quorate --dialect raftstarter", version = crate::VERSION, max_term_width = 120)]
 pub(crate) struct Args {
     /// Name of this node in the list of peers [default: the host name]
     #[arg(long, env = "NODE_ID", value_name = "NAME")]

@@ -48,6 +48,6 @@ pub(super) fn version() -> String {
         "aarch64" => "arm64",
         other => other,
     };
-    let own = env!("CARGO_PKG_VERSION");
+    let own = concat!(env!("CARGO_PKG_VERSION"), "-", env!("BUILD_COMMIT"));
     format!("etcd Version: {ETCD_VERSION}\nGit SHA: quorate-{own}\nGo Version: none\nGo OS/Arch: {OS}/{arch}\n")
 }
