@@ -1,5 +1,5 @@
 # Short names for the commands of CONTRIBUTING.md.
-.PHONY: help install run build pgo-profile static image deb manifests test test-unit test-e2e lint fmt clean
+.PHONY: help install run build pgo-profile static image deb chart release version manifests test test-unit test-e2e lint fmt clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 14
@@ -46,6 +46,26 @@ deb: $(if $(BINARY),,$(if $(USE_PGO),pgo-profile)) ## Build a Debian package in 
 	cd $(STAGE)/release && ./quorate man man >/dev/null && gzip -9n man/*.1
 	cd $(STAGE)/release && for shell in bash zsh fish; do ./quorate completions $$shell >completions.$$shell || exit; done
 	CARGO_TARGET_DIR=$(STAGE) cargo deb --locked --package quorate-server --no-build --no-strip --output $(PACKAGES)/ $(DEB_FLAGS)
+# The chart refers to IMAGE, which is REPOSITORY or REPOSITORY:TAG. A registry's port is not a tag.
+IMAGE_TAG = $(word 2,$(subst :, ,$(notdir $(IMAGE))))
+IMAGE_REPOSITORY = $(if $(IMAGE_TAG),$(patsubst %:$(IMAGE_TAG),%,$(IMAGE)),$(IMAGE))
+VERSION = $(shell sed -n 's/^version = "\(.*\)"$$/\1/p' Cargo.toml)
+chart: ## Package the Helm chart for IMAGE in target/packages: needs helm
+	rm -rf $(TARGET_DIR)/chart && mkdir -p $(TARGET_DIR) && cp -r deploy/helm/quorate $(TARGET_DIR)/chart
+	sed -i 's|^  repository: quorate$$|  repository: $(IMAGE_REPOSITORY)|; s|^  tag: latest$$|  tag: "$(or $(IMAGE_TAG),latest)"|' \
+		$(TARGET_DIR)/chart/values.yaml
+	helm package $(TARGET_DIR)/chart --version $(VERSION) --app-version $(VERSION) --destination $(PACKAGES)
+RELEASE = $(PACKAGES)/release
+PLATFORM = linux-$(shell dpkg --print-architecture)
+release: image deb chart ## Collect all packages for this host's architecture in target/packages/release, with checksums
+	rm -rf $(RELEASE) && mkdir $(RELEASE)
+	cp $(PACKAGES)/quorate $(RELEASE)/quorate-$(PLATFORM)
+	cp $(PACKAGES)/quorate_$(subst -,~,$(VERSION))-*.deb $(PACKAGES)/quorate-$(VERSION).tgz $(RELEASE)/
+	docker save --output $(RELEASE)/quorate-image-$(PLATFORM).tar $(IMAGE)
+	chmod a+r $(RELEASE)/* && gzip -n $(RELEASE)/*.tar
+	cd $(RELEASE) && sha256sum quorate* >SHA256SUMS
+version: ## Print the version of the crates
+	@echo $(VERSION)
 manifests: ## Generate deploy/kubernetes* from the Helm chart: needs helm
 	deploy/helm/plain/generate
 

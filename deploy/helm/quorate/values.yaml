@@ -14,7 +14,7 @@ clusterToken: ""
 clusterDomain: cluster.local
 
 image:
-  # Build the image with `make image`, and push it to your registry.
+  # A released chart names the released image. Otherwise run `make image`, and push the image to your registry.
   repository: quorate
   tag: latest
   pullPolicy: IfNotPresent

@@ -95,7 +95,7 @@ life_of_the_package() {
 with_tls_and_authentication() {
     local host client='--api https://localhost:8080 --cacert /etc/quorate/tls/ca.pem'
     local credential
-    credential="$(block how-to/install.md 3 | grep -o 'LoadCredential=.*')"
+    credential="$(block how-to/install.md 4 | grep -o 'LoadCredential=.*')"
     must "the settings name the manual's credential" on n1 "grep -F '$credential' /etc/quorate.env"
     on n1 'cd /root; quorate tls init --dir tls --node n1 --node n2 --node n3; echo "a password of the test" >tls/root-password' >/dev/null
     docker exec "$project-n1" tar -cC /root tls >tls.tar
@@ -107,7 +107,7 @@ with_tls_and_authentication() {
         must "$host starts with TLS and authentication" follow "$host" "cd /root/tls
             mkdir -p /etc/systemd/system/quorate.service.d
             printf '[Service]\n%s\n' '$credential' >/etc/systemd/system/quorate.service.d/override.conf
-            $(block how-to/install.md 3 | sed "s/ n1/ $host/g")
+            $(block how-to/install.md 4 | sed "s/ n1/ $host/g")
             systemctl start quorate || ! journalctl --unit quorate --lines 10"
     done
     for host in n1 n2 n3; do must "$host gets ready" eventually 60 is "$host" StatusText ready; done
@@ -123,12 +123,12 @@ from_the_manual() {
         eventually 60 on $host 'systemctl is-active multi-user.target' || fail "systemd runs on $host"
     done
     on n4 'mkdir /root/target; ln -s /packages /root/target/packages'
-    must "n4 installs the package with apt" follow n4 "cd /root; $(block how-to/install.md 2)"
+    must "n4 installs the package with apt" follow n4 "cd /root; $(block how-to/install.md 3)"
     must "it is a single node" on n4 'quorate ready'
     tar -cC "$repository" deploy/systemd | docker exec --interactive "$project-n5" tar -xC /root
     # This step can run without the step static, so the binary comes from the package.
     on n5 'cd /root; dpkg -x /packages/quorate_*.deb deb; install -D deb/usr/bin/quorate target/packages/quorate'
-    must "n5 installs the files by hand" follow n5 "cd /root; $(block how-to/install.md 4)"
+    must "n5 installs the files by hand" follow n5 "cd /root; $(block how-to/install.md 5)"
     must "they make a single node" on n5 'systemctl enable --now quorate; quorate ready'
 }
 
