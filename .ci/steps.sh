@@ -255,6 +255,7 @@ step_book() {
 
 step_manual() {
     with_tools tests/docs/manual/with-tools
+    with_tools tests/docs/manual/clients
 }
 
 step_monitoring() {

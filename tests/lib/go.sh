@@ -18,12 +18,29 @@ unpack_go() {
     rm -rf packages
 }
 
-# build_go_test <folder of unpack_go> <import path> <output>: packages below ./src take precedence over unpacked ones.
-build_go_test() {
-    local go=("$1"/usr/lib/go-1.*/bin/go)
-    export GOROOT="${go[0]%/bin/go}" GOPATH="$PWD:$1/usr/share/gocode" GOCACHE="$cache/go-objects"
+# use_go <folder of unpack_go>: sets $go to the command. Packages below ./src take precedence over unpacked ones.
+use_go() {
+    go="$(echo "$1"/usr/lib/go-1.*/bin/go)"
+    export GOROOT="${go%/bin/go}" GOPATH="$PWD:$1/usr/share/gocode" GOCACHE="$cache/go-objects"
     export GO111MODULE=off GOTOOLCHAIN=local CGO_ENABLED=0 XDG_CONFIG_HOME="$PWD/config"
-    "${go[0]}" telemetry off
-    # Unoptimised, for a shorter build: the tests mostly wait for other processes.
-    "${go[0]}" test -c -vet=off -trimpath -gcflags=all='-N -l' -ldflags='-s -w' -o "$3" "$2"
+    "$go" telemetry off
+}
+
+# Unoptimised, for a shorter build: the programs mostly wait for other processes.
+go_flags=(-trimpath -gcflags=all='-N -l' -ldflags='-s -w')
+
+# build_go_test <folder of unpack_go> <import path> <output>
+build_go_test() {
+    use_go "$1"
+    "$go" test -c -vet=off "${go_flags[@]}" -o "$3" "$2"
+}
+
+# build_go_program <folder of unpack_go> <source file> <name>
+build_go_program() {
+    mkdir -p "src/$3"
+    cp "$2" "src/$3"
+    # With this file, Go finds packages whose import paths have a major version.
+    echo "module $3" >"src/$3/go.mod"
+    use_go "$1"
+    "$go" build "${go_flags[@]}" -o "$3" "$3"
 }
