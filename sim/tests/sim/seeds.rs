@@ -58,7 +58,7 @@ fn seeds_are_clean_and_deterministic() {
     if let Some(seed) = number("SIM_SEED") {
         return replay(seed);
     }
-    let count = number("SIM_SEEDS").unwrap_or(1_100);
+    let count = number("SIM_SEEDS").unwrap_or(2_000);
     let other_build = std::env::var_os("SIM_BINARY");
     // The binary is faster than this process would be: see `keep_freed_memory`.
     let binary = other_build.as_deref().unwrap_or(env!("CARGO_BIN_EXE_sim").as_ref());
