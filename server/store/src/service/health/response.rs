@@ -1,4 +1,4 @@
-//! The response of `GET /cluster/health`, documented in `docs/src/how-to/status.md`.
+//! The response of `GET /cluster/health`, documented in `api/rest/openapi/cluster.yaml`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
