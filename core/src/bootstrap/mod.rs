@@ -377,7 +377,8 @@ pub enum BootstrapError {
     #[error(
         "{member:?}, a member of cluster {cluster}, looks for another node at the address of this one. This node \
          has no data, and does not bootstrap a second cluster. If it has lost its disk, start it with the address of \
-         a member to join. To create a new cluster, start it with an initial cluster that names only this node"
+         a member to join. To create a new cluster, start it with an initial cluster that names only this node, \
+         and without the setting that replaces a lost member"
     )]
     InPlaceOfAnother {
         /// The name of the member.

@@ -96,12 +96,13 @@ pub struct NodeConfig {
     pub api_addrs: Vec<String>,
     /// The nodes that bootstrap the cluster; if empty, this node alone. Used only until a cluster exists.
     pub initial_cluster: InitialCluster,
-    /// Whether this node bootstraps alone, for others to join. Set automatically if `initial_cluster` is empty.
+    /// Whether this node bootstraps alone, for others to join. Set automatically if `initial_cluster` is empty, or if
+    /// it names only this node and `replace_lost_member` is set.
     ///
     /// Such a node cannot know whether it has lost its data. So at its first start it listens on its peer address for
     /// about two seconds, or up to 35 if DNS is slow or down. If a cluster dials it during that time, it rejoins that
-    /// cluster. If that happens later, it rejects requests. A node with an initial cluster, even one that names only
-    /// itself, does neither; nor does a node on an ephemeral port.
+    /// cluster. If that happens later, it rejects requests. Other nodes do neither; nor does a node on an ephemeral
+    /// port.
     pub begins_alone: bool,
     /// How long the initial members wait for the rest before they bootstrap without them, counted from the last
     /// arrival. A late node joins, but until then two of three nodes tolerate no failure. So this must exceed the time
@@ -318,7 +319,10 @@ impl NodeConfig {
         }
         // No cluster can claim a node on an ephemeral port.
         let can_be_first = self.join.is_empty() && self.initial_state == InitialState::New && !listen.ends_with(":0");
-        self.begins_alone = can_be_first && (self.begins_alone || self.initial_cluster.members.is_empty());
+        let members = &self.initial_cluster.members;
+        // Such a node expects to lose its data, and has no other initial member to ask whether a cluster exists.
+        let replaces_alone = self.replace_lost_member && members.len() == 1 && self.initial_data.is_none();
+        self.begins_alone = can_be_first && (self.begins_alone || members.is_empty() || replaces_alone);
         if self.initial_cluster.members.is_empty() {
             self.initial_cluster.members.insert(self.name.clone(), self.peer_addrs.clone());
         }

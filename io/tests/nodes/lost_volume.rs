@@ -109,3 +109,29 @@ fn two_lost_volumes_form_no_cluster_while_the_survivor_is_down() {
         }
     });
 }
+
+/// The list cannot tell this node that others have joined since.
+#[test]
+fn a_first_node_whose_list_names_only_itself_starts_no_second_cluster() {
+    run(async {
+        let dir = TempDir::new().unwrap();
+        let addrs = addrs(3);
+        let first = || replacing(0, &addrs[..1], dir.path());
+        let mut nodes = vec![Node::start(first(), Pairs).await.unwrap()];
+        nodes[0].ready().await.unwrap();
+        for n in 1..3 {
+            let joining = with(replacing(n, &addrs, dir.path()), |config| config.initial_cluster.members.clear());
+            nodes.push(Node::start(joining.join(&addrs[..1]), Pairs).await.unwrap());
+        }
+        wait_for_voters(&Vec::from_iter(&nodes)).await;
+        nodes[0].write("key0value".into()).await.unwrap();
+        lose_volume(&nodes[0], dir.path()).await;
+        nodes[0] = Node::start(first(), Pairs).await.unwrap();
+        nodes[0].ready().await.unwrap();
+        assert_eq!(nodes[0].cluster_id(), nodes[1].cluster_id());
+        assert!(nodes[0].read(Consistency::Linearizable).await.unwrap().get("key0").unwrap().is_some());
+        for node in nodes {
+            node.stop().await.unwrap();
+        }
+    });
+}

@@ -185,7 +185,7 @@ impl ClusterFormation {
             Some(claim) => format!(
                 "this node had no data, and {:?}, a member of cluster {}, expected a member at its address: it waits \
                  until that cluster admits it. If that cluster no longer exists, start this node once with an initial \
-                 cluster that names only this node",
+                 cluster that names only this node, and without the setting that replaces a lost member",
                 claim.member,
                 claim.cluster_id()
             ),
@@ -410,7 +410,7 @@ impl ClusterFormation {
         tracing::warn!(
             "DNS is slow or down, so an existing cluster may be unable to reach this node at {}: it waits up to {} s \
              for DNS before it bootstraps a cluster. If it is to be a cluster of its own, start it with an initial \
-             cluster that names only this node",
+             cluster that names only this node, and without the setting that replaces a lost member",
             addrs.join(", "),
             DNS_TIMEOUT.as_secs()
         );
