@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `apply` waits for the value, and a peer has applied that entry and dropped it | rebuild from a peer's snapshot |
 //! | a peer does not respond, or is behind this node | retry |
-//! | the log has every entry | rebuild from the log |
+//! | the log has every entry, intact | rebuild from the log |
 //! | otherwise | the value is lost: only its readers fail, and attempts continue |
 
 use std::time::Duration;
@@ -178,11 +178,11 @@ impl NodeInner {
             // The value may be only in the durable state, where it fails snapshots. An error means that the node stops.
             let _ = self.ctx.consensus.trigger_snapshot().await;
         }
-        self.handle_no_copy(&task, applied_index, is_in_use, &failures);
+        self.handle_no_copy(&task, applied_index, is_in_use, &failures).await;
     }
 
     /// Applies the table of the [module](self). `failures` has the result of each other member.
-    fn handle_no_copy(&self, task: &RepairTask, own_index: u64, is_in_use: bool, failures: &[NoCopy]) {
+    async fn handle_no_copy(&self, task: &RepairTask, own_index: u64, is_in_use: bool, failures: &[NoCopy]) {
         let store = &self.ctx.store;
         let name = &task.value.name;
         let is_missing_from = |failure: &NoCopy, index: u64| match failure {
@@ -195,10 +195,10 @@ impl NodeInner {
         let blocks_apply = awaited.is_some_and(|(_, waited)| waited >= REBUILD_AFTER);
         let has_snapshot =
             |failure: &NoCopy| *failure == NoCopy::OlderVersion || is_missing_from(failure, own_index + 1);
-        let has_whole_log = self.ctx.consensus.progress().purged().is_none() && !self.ctx.log.is_corrupt();
-        if (blocks_apply && failures.iter().any(has_snapshot))
-            || (is_lost && has_whole_log && (is_in_use || blocks_apply))
-        {
+        let needs_snapshot = blocks_apply && failures.iter().any(has_snapshot);
+        let needs_log = is_lost && (is_in_use || blocks_apply) && self.ctx.consensus.progress().purged().is_none();
+        // A node that stops for a rebuild from a corrupt log cannot start again.
+        if needs_snapshot || (needs_log && self.ctx.log.is_whole().await) {
             tracing::warn!("no peer supplies a copy of {name}: the store must be rebuilt");
             store.demand_rebuild(task.cause.clone());
         }
@@ -215,9 +215,12 @@ impl NodeInner {
         let mut query = CopyQuery { fingerprint, key: task.key.clone(), below: None, offset: 0 };
         let mut tail = Vec::new();
         let mut is_corrupt = false;
+        let mut first_index = None;
         while tail.len() < fingerprint.tail_len as usize {
             let CopyReply { applied_index, search, has_corrupt_copy } = self.query_copy(&peer, &query).await?;
             is_corrupt |= has_corrupt_copy;
+            // The search does not return to keys that the peer writes meanwhile.
+            let applied_index = *first_index.get_or_insert(applied_index);
             match search {
                 None if is_corrupt => return Err(NoCopy::Corrupt),
                 None => return Err(NoCopy::Missing { applied_index }),

@@ -210,6 +210,27 @@ fn a_lost_value_fails_only_its_readers_until_it_is_deleted() {
     });
 }
 
+/// A rebuild from that log would fail, and the node would never start again.
+#[test]
+fn a_lost_value_does_not_stop_a_node_whose_whole_log_is_corrupt_too() {
+    run(async {
+        let mut cluster = Cluster { dir: TempDir::new().unwrap(), addrs: addrs(1), nodes: Vec::new() };
+        cluster.nodes.push(cluster.start_node(0).await);
+        for key in *b"abc" {
+            cluster.write(0, &[&[b'P', key][..], &value(key)].concat()).await;
+        }
+        let node = &cluster.nodes[0];
+        snapshot_and_purge(node, false).await;
+        node.defragment().await.unwrap();
+        cluster.corrupt(0, b'a');
+        corrupt_file(&cluster.node_dir(0), Some("seg"), b'b');
+        assert!(matches!(read(node, b'a').await, Err(ReadError(Reason::Corrupt(_)))));
+        until("the segment is deleted", async || node.metrics().log_repairs == 1).await;
+        assert!(cluster.write(0, b"Gb").await == value(b'b'));
+        cluster.stop().await;
+    });
+}
+
 #[test]
 fn a_command_that_needs_a_lost_value_is_not_skipped() {
     run(async {

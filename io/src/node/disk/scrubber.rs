@@ -15,6 +15,7 @@ use crate::node::context::NodeContext;
 use crate::platform::{
     AsyncRuntime, Instant, Moment, OrderedWatch, Runtime, SenderOf, Watch, WatchReceiver, WatchSender,
 };
+use crate::raft::log_store::LogScrubStep;
 use crate::raft::state_machine::{BackgroundJob, BackgroundKind};
 use crate::store::{Result, StoreError};
 use crate::sync::lock;
@@ -141,8 +142,8 @@ impl ScrubPass<'_> {
         loop {
             let started = Moment::now();
             let bytes = match log.scrub_step(&mut scrub).await {
-                Ok(Some(bytes)) => bytes,
-                Ok(None) => return,
+                Ok(LogScrubStep::Verified(bytes)) => bytes,
+                Ok(LogScrubStep::End | LogScrubStep::Corrupt) => return,
                 Err(error) => return tracing::warn!(%error, "the scrubber skips the rest of the log in this pass"),
             };
             self.job.pause_after(started.elapsed()).await;

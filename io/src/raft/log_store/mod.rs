@@ -53,6 +53,7 @@ use crate::tuning::storage::LOG_STORE;
 pub use open::{LogDir, OpenError, OpenedLog, open};
 pub(crate) use open::{LogSummary, peek, scan_dir};
 pub use reader::LogReader;
+pub(crate) use scrub::LogScrubStep;
 pub(crate) use usage::LogSize;
 
 /// The settings of the Raft log (WAL).

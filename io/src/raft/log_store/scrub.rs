@@ -19,24 +19,33 @@ use crate::platform::DynDisk;
 use crate::sync::lock;
 use crate::tuning::storage::SCRUB;
 
+/// The result of one step of a scrub.
+pub(crate) enum LogScrubStep {
+    /// This many bytes are intact.
+    Verified(u64),
+    End,
+    /// The finding is reported for repair, and ends the scrub.
+    Corrupt,
+}
+
 impl LogStore {
     /// Begins a scrub of what is durable now; `None` in memory mode.
     pub(crate) fn begin_scrub(&self) -> Option<LogScrub> {
         lock(&self.shared.state).repair.extent.map(LogScrub::new)
     }
 
-    /// Verifies the next part, and returns its size. `None` at the end of the log, or after a finding.
+    /// Verifies the next part.
     ///
     /// # Errors
     /// The process has too many open files, or the log is closed.
-    pub(crate) async fn scrub_step(&self, scrub: &mut LogScrub) -> io::Result<Option<u64>> {
+    pub(crate) async fn scrub_step(&self, scrub: &mut LogScrub) -> io::Result<LogScrubStep> {
         let read = scrub.next_read(SCRUB.step_bytes.get());
-        let Some((read, (jobs, dir))) = read.zip(self.shared.on_disk.clone()) else { return Ok(None) };
+        let Some((read, (jobs, dir))) = read.zip(self.shared.on_disk.clone()) else { return Ok(LogScrubStep::End) };
         let before = *scrub;
         match jobs.run(move |disk| verify(disk, &dir, before, read)).await.map_err(io::Error::other)?? {
             Ok(after) => {
                 *scrub = after;
-                Ok(Some(read.len))
+                Ok(LogScrubStep::Verified(read.len))
             }
             Err(found) => {
                 let (sender, taken) = oneshot::channel();
@@ -44,9 +53,22 @@ impl LogStore {
                 self.shared.wake();
                 // The pass must not end before its finding is visible.
                 let _ = taken.await;
-                Ok(None)
+                Ok(LogScrubStep::Corrupt)
             }
         }
+    }
+
+    /// Whether a start could replay the log from its first entry. Reads the whole log if nothing is purged.
+    pub(crate) async fn is_whole(&self) -> bool {
+        let Some(mut scrub) = self.begin_scrub() else { return false };
+        while self.first_kept() == 0 && !self.is_corrupt() {
+            match self.scrub_step(&mut scrub).await {
+                Ok(LogScrubStep::Verified(_)) => {}
+                Ok(LogScrubStep::End) => return true,
+                Ok(LogScrubStep::Corrupt) | Err(_) => return false,
+            }
+        }
+        false
     }
 
     /// Whether a corrupt segment has yet to be deleted.
