@@ -9,6 +9,7 @@
 //! A read is synchronous, and cannot wait for a peer. So it fails, and its caller waits here and retries.
 //! `crate::node::repair` makes the attempts.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -61,6 +62,8 @@ struct Registry {
 struct Entry {
     task: RepairTask,
     reported_at: Moment,
+    /// Since when a request or `apply` has waited for the next attempt.
+    awaited_since: Option<Moment>,
     /// When the last attempt failed.
     failed_at: Option<Moment>,
     backoff: Duration,
@@ -180,13 +183,13 @@ impl CorruptValues {
     pub(crate) async fn wait_for_repair(&self, value: &CorruptValue) -> bool {
         let mut changes = self.changes();
         loop {
-            let is_lost = lock(&self.0.entries).get(&id_of(value.extent)).map(|entry| entry.is_lost);
-            match is_lost {
+            match lock(&self.0.entries).get_mut(&id_of(value.extent)) {
                 None => return true,
-                Some(true) => return false,
-                // The sender is in `self`.
-                Some(false) => _ = changes.changed().await,
+                Some(entry) if entry.is_lost => return false,
+                Some(entry) => _ = entry.awaited_since.get_or_insert_with(Moment::now),
             }
+            // The sender is in `self`.
+            _ = changes.changed().await;
         }
     }
 
@@ -206,11 +209,12 @@ impl CorruptValues {
         lock(&self.0.changes).subscribe()
     }
 
-    /// Begins an attempt for the due value that was reported last. Otherwise returns the time until one is due, if any.
+    /// Begins an attempt for the due value that has been awaited longest, or else for the one that was reported last.
+    /// Otherwise returns the time until one is due, if any.
     pub(crate) fn begin_attempt(&self) -> Result<RepairTask, Option<Duration>> {
         let mut entries = lock(&self.0.entries);
         let due = entries.values_mut().filter(|entry| entry.due_in() == Some(Duration::ZERO));
-        if let Some(entry) = due.max_by_key(|entry| entry.reported_at) {
+        if let Some(entry) = due.max_by_key(|entry| (entry.awaited_since.map(Reverse), entry.reported_at)) {
             entry.is_in_flight = true;
             return Ok(entry.task.clone());
         }
@@ -232,6 +236,8 @@ impl CorruptValues {
         self.change(|entries| {
             let Some(entry) = entries.get_mut(&id_of(task.value.extent)) else { return false };
             entry.failed_at = Some(Moment::now());
+            // Its waiters queue again, behind those of other values.
+            entry.awaited_since = None;
             entry.backoff = (2 * entry.backoff).clamp(RETRY_MIN, RETRY_MAX);
             entry.is_in_flight = false;
             let was_lost = entry.is_lost && !entry.is_obsolete;
@@ -296,15 +302,17 @@ fn add_report(entries: &mut BTreeMap<ValueId, Entry>, task: RepairTask) {
             return;
         }
         // The next read of the evicted value reports it again.
-        let oldest = entries.iter().min_by_key(|(_, entry)| (entry.failed_at.is_none(), entry.reported_at));
-        let oldest = oldest.map(|(id, _)| *id);
-        entries.retain(|id, _| Some(*id) != oldest);
+        let urgency = |entry: &Entry| (entry.awaited_since.is_some(), entry.failed_at.is_none(), entry.reported_at);
+        if let Some((&evicted, _)) = entries.iter().min_by_key(|(_, entry)| urgency(entry)) {
+            entries.remove(&evicted);
+        }
     }
     tracing::warn!(cause = %task.cause.cause(), "{} is corrupt: this node looks for a good copy", task.value.name);
     let reported_at = Moment::now();
     let entry = Entry {
         task,
         reported_at,
+        awaited_since: None,
         failed_at: None,
         backoff: Duration::ZERO,
         is_in_flight: false,

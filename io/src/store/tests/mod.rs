@@ -1,6 +1,7 @@
 //! Tests of the store: against a map model, and under crashes and disk faults.
 
 mod blocks;
+mod corrupt_values;
 mod crash;
 mod disk_full;
 mod fixture;
