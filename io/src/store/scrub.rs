@@ -7,7 +7,7 @@ use quorate_core::store_file::BLOCK_BYTES;
 
 use super::Result;
 use super::directory::{StoreDirectory, store_name};
-use super::index::IndexView;
+use super::index::{IndexRow, IndexView};
 use super::layer::ROW_BYTES;
 use super::tail_origin::TailOrigin;
 use super::view::StoreView;
@@ -63,25 +63,38 @@ impl StoreView {
     pub(crate) fn scrub_values(&self, after: Option<&[u8]>) -> Result<ScrubbedValues> {
         let hooks = self.hooks();
         let mut step = ScrubbedValues { last_key: None, bytes: 0, cost_bytes: 0 };
+        let mut rows = Vec::new();
+        let mut planned_bytes = 0;
         for pair in self.base.rows(after.map_or(Unbounded, Excluded), Unbounded) {
             let (key, row) = pair.inspect_err(|error| hooks.record_error(error))?;
-            step.cost_bytes += ROW_BYTES;
-            let mut is_corrupt = false;
-            if let Some(tail) = &row.tail {
-                tail.drop_cached();
-                if let Err(error) = hooks.read_tail(tail, || TailOrigin::new(&key, &row.head)) {
-                    hooks.record_error(&error);
-                    self.check_store()?;
-                    is_corrupt = true;
-                }
-                step.bytes += u64::from(tail.extent.len);
-                step.cost_bytes += u64::from(tail.extent.len).max(BLOCK_BYTES as u64);
+            planned_bytes += cost_bytes(&row);
+            if SCRUB.step_bytes.is_reached_by(planned_bytes) {
+                step.last_key = Some(key.clone());
             }
-            if SCRUB.step_bytes.is_reached_by(step.cost_bytes) || is_corrupt {
+            rows.push((key, row));
+            if step.last_key.is_some() {
+                break;
+            }
+        }
+        // Before any read: an eviction also takes the neighbouring values, which the kernel has just read ahead.
+        for tail in rows.iter().filter_map(|(_, row)| row.tail.as_ref()) {
+            tail.drop_cached();
+        }
+        for (key, row) in rows {
+            step.cost_bytes += cost_bytes(&row);
+            let Some(tail) = &row.tail else { continue };
+            step.bytes += u64::from(tail.extent.len);
+            if let Err(error) = hooks.read_tail(tail, || TailOrigin::new(&key, &row.head)) {
+                hooks.record_error(&error);
+                self.check_store()?;
                 step.last_key = Some(key);
                 break;
             }
         }
         Ok(step)
     }
+}
+
+fn cost_bytes(row: &IndexRow) -> u64 {
+    ROW_BYTES + row.tail.as_ref().map_or(0, |tail| u64::from(tail.extent.len).max(BLOCK_BYTES as u64))
 }

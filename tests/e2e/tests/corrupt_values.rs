@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 
 use e2e::{Cluster, DEADLINE, Node, eventually, http, run_cli};
+use serde_json::json;
 
 fn send(node: &Node, method: &str, path: &str) -> http::Response {
     let body = (method == "POST").then_some(&b"{}"[..]);
@@ -77,6 +78,31 @@ fn scrub_repairs_all_members_and_reports_what_it_found() {
     assert_eq!(quorate("scrub now -o raw"), "n1\t1\t0\t0\nn2\t1\t1\t0\nn3\t1\t1\t0\n");
     let status = quorate("status");
     assert_eq!(status.matches("ago; 1 value repaired").count(), 2, "{status}");
+}
+
+#[test]
+fn a_scrub_does_not_read_short_values_again_and_again() {
+    const VALUES: u64 = 2_000;
+    let mut cluster = Cluster::started("scrub-reads", 1);
+    let value = "x".repeat(400);
+    let mut client = http::Client::new(cluster.nodes[0].api_port, DEADLINE);
+    for first in (0..VALUES).step_by(100) {
+        let puts = (first..first + 100).map(|key| json!({ "put": { "key": format!("{key:04}"), "value": value } }));
+        let txn = json!({ "then": Vec::from_iter(puts) }).to_string();
+        assert_eq!(client.send("POST", "/txn", Some(txn.as_bytes())).expect("a response").status, 200);
+    }
+    assert_eq!(send(&cluster.nodes[0], "POST", "/v3/maintenance/defragment").status, 200);
+    let counters = format!("/proc/{}/io", cluster.nodes[0].process().id());
+    let read_bytes = || -> u64 {
+        let text = fs::read_to_string(&counters).expect("the node runs");
+        let number = text.lines().find_map(|line| line.strip_prefix("read_bytes: "));
+        number.and_then(|number| number.parse().ok()).expect("a number")
+    };
+    let before = read_bytes();
+    assert_eq!(run_cli(&cluster.nodes[0], "scrub now").0, 0);
+    // The rate limit counts 4 KiB for each value. The WAL and the index are part of the pass.
+    let per_value = (read_bytes() - before) / VALUES;
+    assert!(per_value < 8 << 10, "{per_value} bytes were read for each value");
 }
 
 #[test]
