@@ -162,6 +162,19 @@ fn a_key_that_a_new_lease_holds_is_left_alone() {
 }
 
 #[test]
+fn a_released_lock_stays_released() {
+    let (cluster, sh, _) = one_node("cli-revert-released");
+    let lease = sh.ok("quorate lease grant 1h -o raw");
+    let lock = format!("localhost:{}/locks/l", cluster.nodes[0].api_port);
+    let token = sh.ok(&format!(r#"curl -sf {lock} -d '{{"lease": "{lease}"}}' | jq .token"#));
+    let flags = format!("--all --to-revision {} --yes", revision(&sh));
+    sh.ok(&format!("curl -sf -X DELETE '{lock}?token={token}'"));
+    assert_eq!(revert(&sh, &flags, 29)["skipped"]["leased"]["count"], 1);
+    assert_eq!(sh.ok(&format!("curl -sf {lock} | jq .holder")), "null");
+    assert_eq!(revert(&sh, &format!("{flags} --only-deleted --override-leases"), 0)["reverted"], 1);
+}
+
+#[test]
 fn changes_during_the_confirmation_are_not_overwritten() {
     let (_cluster, sh, _) = one_node("cli-revert-conflicts");
     if sh.run("script -qec true /dev/null").code != 0 {

@@ -32,7 +32,7 @@ pub(super) enum SkipReason {
     Conflict,
     /// Without its lease, the key would never expire.
     LeaseEnded,
-    /// The key may be a lock, whose holder would not notice the change.
+    /// The key may be a lock, whose present or former holder would not notice the change.
     Leased,
     TooLarge,
     Forbidden,
@@ -55,6 +55,15 @@ impl Change {
             Some(current) => self.value.as_ref() == Some(&current.value) && self.lease == current.lease,
             None => self.value.is_none(),
         }
+    }
+
+    /// Whether it brings back what looks like an entry of a lock or an election, which no client would release. Such
+    /// a key ends in its lease's id, or in another random 64-bit number.
+    pub(super) fn revives_lock(&self) -> bool {
+        let last_segment = self.key.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
+        let is_random = (12..=16).contains(&last_segment.len()) && last_segment.iter().all(u8::is_ascii_hexdigit);
+        let is_lease = last_segment == format!("{:x}", self.lease).as_bytes();
+        self.action() == Action::Create && self.lease != 0 && (is_random || is_lease)
     }
 
     pub(super) fn action(&self) -> Action {

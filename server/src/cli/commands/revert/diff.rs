@@ -59,7 +59,8 @@ impl Difference {
                 report.add_skipped(&change, SkipReason::LeaseEnded);
                 continue;
             }
-            if current_lease != 0 && current_lease != change.lease && !options.override_leases {
+            let may_be_held = current_lease != 0 && current_lease != change.lease;
+            if (may_be_held || change.revives_lock()) && !options.override_leases {
                 report.add_skipped(&change, SkipReason::Leased);
                 continue;
             }

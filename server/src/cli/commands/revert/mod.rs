@@ -51,8 +51,8 @@ pub(crate) struct Revert {
     /// Only bring back deleted keys; leave all existing keys as they are
     #[arg(long)]
     only_deleted: bool,
-    /// Also delete or overwrite keys that have got another lease since, although they may be locks that are held
-    #[arg(long, conflicts_with = "only_deleted")]
+    /// Also revert keys with leases that may be locks, which clients have acquired or released since
+    #[arg(long)]
     override_leases: bool,
     /// Show the difference, and change nothing
     #[arg(long)]

@@ -153,7 +153,7 @@ fn reason_text(reason: SkipReason) -> &'static str {
     match reason {
         SkipReason::Conflict => "changed by another client meanwhile",
         SkipReason::LeaseEnded => "the lease has ended",
-        SkipReason::Leased => "has another lease now, as a lock does; see --override-leases",
+        SkipReason::Leased => "may be a lock that was acquired or released since; see --override-leases",
         SkipReason::TooLarge => "too large for a request",
         SkipReason::Forbidden => "permission denied",
     }
