@@ -34,6 +34,8 @@ quorate_core::tuning! {
         /// In etcd's API, the progress interval has this many ticks. A notification is due after as many ticks without
         /// an event.
         progress_ticks: u32 = 10, drawn 1..=4;
+        /// In etcd's API, a stream's events get a turn after this many requests.
+        requests_in_a_row_max: u32 = 16, drawn 1..=2;
         /// In etcd's API, larger responses are fragmented for watchers that allow it.
         fragment_bytes: usize = 1536 << 10, drawn 1..=1_024;
     }

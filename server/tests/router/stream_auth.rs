@@ -151,3 +151,23 @@ async fn queued_progress_requests_do_not_keep_a_denied_watcher() {
     }
     watch.assert_must_resume("permission denied").await;
 }
+
+#[tokio::test]
+async fn queued_requests_do_not_hold_back_events() {
+    const REQUESTS: usize = 200;
+    let server = Server::with_users().await;
+    let token = server.bearer("ann", "secret").await;
+    let mut watch = Watch::open(&server, &[("authorization", &token)]).await.created().await;
+    let mut idle = Watch::open(&server, &[("authorization", &token)]).await.created().await;
+    for _ in 0..REQUESTS {
+        watch.send(r#"{"create_request": {"key": "aw==", "start_revision": "-1"}}"#);
+    }
+    as_root(&server, "PUT", "/kv/k", "1".to_owned()).await;
+    // The event is now ready for both streams.
+    idle.next().await;
+    let mut rejections = 0;
+    while watch.next().await["result"]["events"].is_null() {
+        rejections += 1;
+    }
+    assert!(rejections < REQUESTS, "the event came after all responses");
+}

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
 use openraft_rt::{AsyncRuntime, Instant, Select3};
 use prost::Message;
 use quorate::inside::{Moment, Runtime};
@@ -44,6 +44,8 @@ struct WatchSession {
     /// Responses waiting to be sent.
     ready: VecDeque<Reserved<WatchResponse>>,
     wants_progress: bool,
+    /// How many requests were handled since the watchers last had a turn.
+    requests_in_a_row: u32,
     /// For each watcher with `progress_notify`, the ticks since its last response.
     idle_ticks: BTreeMap<i64, u32>,
     /// Watchers that accept fragments.
@@ -67,6 +69,7 @@ fn serve(
         requests: requests.chain(stream::pending()).boxed(),
         ready: VecDeque::new(),
         wants_progress: false,
+        requests_in_a_row: 0,
         idle_ticks: BTreeMap::new(),
         fragmented: BTreeSet::new(),
         next_tick: Moment::now() + tick,
@@ -95,8 +98,17 @@ impl WatchSession {
 
     /// Handles the next request, tick or wakeup.
     async fn wait(&mut self) -> Result<(), Status> {
+        // Requests go first, but a client that always has one queued must still get its events.
+        if WATCH.requests_in_a_row_max.is_reached_by(self.requests_in_a_row) {
+            self.requests_in_a_row = 0;
+            if let Some(wakeup) = self.watch.wait(self.metadata.needs_leader).now_or_never() {
+                return self.handle_wakeup(wakeup).await;
+            }
+        }
         let timer = Runtime::sleep_until(self.next_tick);
-        match Runtime::select3(self.requests.try_next(), timer, self.watch.wait(self.metadata.needs_leader)).await {
+        let next = Runtime::select3(self.requests.try_next(), timer, self.watch.wait(self.metadata.needs_leader)).await;
+        self.requests_in_a_row = if matches!(next, Select3::First(_)) { self.requests_in_a_row + 1 } else { 0 };
+        match next {
             Select3::First(request) => match request?.and_then(|request| request.kind) {
                 Some(WatchKind::Create(create)) => self.create(create).await?,
                 Some(WatchKind::Cancel(cancel)) => self.cancel(cancel.watch_id),
@@ -110,12 +122,18 @@ impl WatchSession {
                 self.next_tick = Moment::now() + self.tick;
                 self.notify_idle_watchers().await?;
             }
-            Select3::Third(WatchWakeup::Events) => self.send_update().await?,
-            Select3::Third(WatchWakeup::NoLeader) => return Err(no_leader()),
-            // The client resumes on another node.
-            Select3::Third(WatchWakeup::Stopped) => return Err(Status::unavailable("etcdserver: server stopped")),
+            Select3::Third(wakeup) => self.handle_wakeup(wakeup).await?,
         }
         Ok(())
+    }
+
+    async fn handle_wakeup(&mut self, wakeup: WatchWakeup) -> Result<(), Status> {
+        match wakeup {
+            WatchWakeup::Events => self.send_update().await,
+            WatchWakeup::NoLeader => Err(no_leader()),
+            // The client resumes on another node.
+            WatchWakeup::Stopped => Err(Status::unavailable("etcdserver: server stopped")),
+        }
     }
 
     fn send(&mut self, response: WatchResponse) {
