@@ -8,6 +8,8 @@ mod watch;
 use std::sync::Arc;
 use std::time::Instant;
 
+use futures_util::future::try_join_all;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::{sleep, timeout_at};
 use tonic::{Code, Status};
 
@@ -21,6 +23,8 @@ use crate::cli::common::{AdminError, CmdResult, WithExitCode, bail, code};
 use crate::client::{Endpoint, RpcResult, TIMEOUT, probe};
 
 const CLIENTS_PER_CONNECTION: usize = 16;
+/// A client may begin with a write, which takes seconds on a slow disk.
+const PREPARED_AT_ONCE: usize = 256;
 
 enum LoadClient {
     Put(PutClient),
@@ -45,7 +49,7 @@ pub(super) async fn start(bench: &Arc<Bench>, api: &[Endpoint]) -> BenchResult<(
             let renewers = Renewer::prepare_all(bench.leases as usize, &connections).await;
             renewers.map(|renewers| renewers.into_iter().map(LoadClient::Leases).collect())
         }
-        _ => prepare_each(bench, connections).await,
+        _ => prepare_each(bench, connections, api.len()).await,
     };
     let clients = match prepared {
         Ok(clients) => clients,
@@ -87,20 +91,29 @@ async fn connect(clients: usize, api: &[Endpoint]) -> BenchResult<Vec<BenchConne
     Ok(connections)
 }
 
-/// Prepares independent clients. They do so in turn, so that a node verifies a password only once.
-async fn prepare_each(bench: &Arc<Bench>, connections: Vec<BenchConnection>) -> RpcResult<Vec<LoadClient>> {
-    let mut clients = Vec::new();
-    for (number, connection) in (0..).zip(connections) {
-        clients.push(match bench.load {
-            WorkloadKind::Put => LoadClient::Put(PutClient::prepare(bench, number, connection).await?),
-            WorkloadKind::Range => LoadClient::Range(RangeClient::prepare(bench, number, connection).await?),
-            WorkloadKind::Txn => LoadClient::Txn(TxnClient::prepare(bench, number, connection).await?),
-            WorkloadKind::Watchers => LoadClient::Watchers(WatchingClient::prepare(bench, number, connection).await?),
-            WorkloadKind::Keepalive => LoadClient::KeepAlive(KeepAliveClient::prepare(&connection).await?),
-            other => unreachable!("{other:?} has its own preparation"),
-        });
-    }
+/// Prepares independent clients. The first of each node goes alone, so that a node verifies a password only once.
+async fn prepare_each(
+    bench: &Arc<Bench>,
+    connections: Vec<BenchConnection>,
+    nodes: usize,
+) -> RpcResult<Vec<LoadClient>> {
+    let mut first = Vec::from_iter((0..).zip(connections).map(|(number, it)| prepare(bench, number, it)));
+    let rest = first.split_off(nodes.min(first.len()));
+    let mut clients = try_join_all(first).await?;
+    let rest: Vec<_> = stream::iter(rest).buffered(PREPARED_AT_ONCE).try_collect().await?;
+    clients.extend(rest);
     Ok(clients)
+}
+
+async fn prepare(bench: &Arc<Bench>, number: u64, connection: BenchConnection) -> RpcResult<LoadClient> {
+    Ok(match bench.load {
+        WorkloadKind::Put => LoadClient::Put(PutClient::prepare(bench, number, connection).await?),
+        WorkloadKind::Range => LoadClient::Range(RangeClient::prepare(bench, number, connection).await?),
+        WorkloadKind::Txn => LoadClient::Txn(TxnClient::prepare(bench, number, connection).await?),
+        WorkloadKind::Watchers => LoadClient::Watchers(WatchingClient::prepare(bench, number, connection).await?),
+        WorkloadKind::Keepalive => LoadClient::KeepAlive(KeepAliveClient::prepare(&connection).await?),
+        other => unreachable!("{other:?} has its own preparation"),
+    })
 }
 
 /// The error for a failed preparation.
