@@ -83,7 +83,7 @@ problem_types! {
     /// A queue is full, a request has waited too long for memory, or the disk or the state machine is too slow.
     Overloaded: "overloaded", SERVICE_UNAVAILABLE, "the node is overloaded";
     /// The quota is reached, or the disk of the leader or of too many voters is full. Reads still work.
-    DiskFull: "disk-full", INSUFFICIENT_STORAGE, "the disk is full";
+    DiskFull: "disk-full", INSUFFICIENT_STORAGE, "the disk is full, or the quota is reached";
     /// The node is stopping.
     Stopping: "stopping", SERVICE_UNAVAILABLE, "the node is stopping";
     /// The node was removed and will stop. Send the request to another node.

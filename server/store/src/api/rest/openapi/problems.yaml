@@ -570,5 +570,5 @@ components:
       value:
         type: urn:quorate:problem:disk-full
         status: 507
-        title: the disk is full
+        title: the disk is full, or the quota is reached
         detail: the store has reached its quota
