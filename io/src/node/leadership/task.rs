@@ -30,6 +30,7 @@ use crate::sync::CountGuard;
 #[non_exhaustive]
 pub struct Fence {
     /// Increases with every leadership, even after a [restore](quorate_core::Context::restores) resets the term.
+    /// Two restores of the same backup repeat their tokens.
     pub token: u64,
 }
 
