@@ -108,7 +108,7 @@ fn describe_fence(claim: &Claim, name: &str) -> String {
         "{:?}, a member of cluster {}, expects {name:?} at the address of this node. So this node has lost the data of \
          that cluster, and is alone in an empty one. Stop it, move its data directory away, and start it with the \
          address of a member to join. If it is to be a cluster of its own, start it with an initial cluster that names \
-         only this node",
+         only this node, and without the setting that replaces a lost member",
         claim.member,
         claim.cluster_id(),
     )
