@@ -61,8 +61,9 @@ impl Change {
     /// a key ends in its lease's id, or in another random 64-bit number.
     pub(super) fn revives_lock(&self) -> bool {
         let last_segment = self.key.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
-        let is_random = (12..=16).contains(&last_segment.len()) && last_segment.iter().all(u8::is_ascii_hexdigit);
-        let is_lease = last_segment == format!("{:x}", self.lease).as_bytes();
+        let is_random = (14..=16).contains(&last_segment.len()) && last_segment.iter().all(u8::is_ascii_hexdigit);
+        let digits = last_segment.strip_prefix(b"-").unwrap_or(last_segment);
+        let is_lease = digits == format!("{:x}", self.lease.unsigned_abs()).as_bytes();
         self.action() == Action::Create && self.lease != 0 && (is_random || is_lease)
     }
 
@@ -81,6 +82,21 @@ mod tests {
 
     fn state(value: &'static str, lease: i64, mod_revision: i64) -> Option<KeyValue> {
         Some(KeyValue { key: "k".into(), value: value.into(), lease, mod_revision, ..KeyValue::default() })
+    }
+
+    #[test]
+    fn only_a_deleted_key_with_a_lease_and_an_id_is_a_released_lock() {
+        for (key, lease, guard, is_lock) in [
+            ("l/1f", 0x1f, 0, true),
+            ("l/-1f", -0x1f, 0, true),
+            ("l/37e8164a8b326e1f", 7, 0, true),
+            ("l/37e8164a8b326e1f", 0, 0, false),
+            ("l/1f", 0x1f, 5, false),
+            ("services/3f4e8a1b2c9d", 7, 0, false),
+        ] {
+            let change = Change { key: key.into(), guard, value: Some(Bytes::new()), lease };
+            assert_eq!(change.revives_lock(), is_lock, "{change:?}");
+        }
     }
 
     #[test]
