@@ -10,8 +10,7 @@ permissions:
 
 jobs:
   release:
-    # The Debian package needs a C library at least as new as this host's, which is older than Debian 12's.
-    runs-on: ubuntu-22.04
+    runs-on: ubuntu-24.04
     timeout-minutes: 90
     defaults:
       run:
@@ -32,8 +31,13 @@ jobs:
         run: |
           rustup update stable --no-self-update
           cargo install cargo-deb --version 3.8.0 --locked
+      # A binary needs a C library at least as new as the one that it was built with.
+      - name: Build the Debian package's binary on Debian 12
+        run: |
+          docker run --rm --volume "$PWD:/source" --workdir /source --env RUSTFLAGS= --env SOURCE_COMMIT="$GITHUB_SHA" \
+            rust:bookworm cargo build --locked --package quorate-server --profile dist --target-dir bookworm
       - name: Build the packages
-        run: make release IMAGE="$IMAGE"
+        run: make release IMAGE="$IMAGE" BINARY=bookworm/dist/quorate
       - name: Publish the packages
         env:
           GH_TOKEN: ${{ github.token }}
