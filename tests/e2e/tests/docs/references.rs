@@ -79,3 +79,12 @@ fn referenced_source_files_exist() {
         }
     }
 }
+
+#[test]
+fn every_alert_is_listed() {
+    let rules = read("deploy/monitoring/alerts.yml");
+    let page = read("docs/src/how-to/monitoring.md");
+    let alerts: Vec<_> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
+    let missing: Vec<_> = alerts.iter().filter(|alert| !page.contains(&format!("`{alert}`"))).collect();
+    assert!(!alerts.is_empty() && missing.is_empty(), "monitoring.md lacks {missing:?}");
+}
