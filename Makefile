@@ -51,7 +51,7 @@ IMAGE_TAG = $(word 2,$(subst :, ,$(notdir $(IMAGE))))
 IMAGE_REPOSITORY = $(if $(IMAGE_TAG),$(patsubst %:$(IMAGE_TAG),%,$(IMAGE)),$(IMAGE))
 VERSION = $(shell sed -n 's/^version = "\(.*\)"$$/\1/p' Cargo.toml)
 chart: ## Package the Helm chart for IMAGE in target/packages: needs helm
-	rm -rf $(TARGET_DIR)/chart && mkdir -p $(TARGET_DIR) && cp -r deploy/helm/quorate $(TARGET_DIR)/chart
+	rm -rf $(TARGET_DIR)/chart && mkdir -p $(TARGET_DIR) && cp -rL deploy/helm/quorate $(TARGET_DIR)/chart
 	sed -i 's|^  repository: quorate$$|  repository: $(IMAGE_REPOSITORY)|; s|^  tag: latest$$|  tag: "$(or $(IMAGE_TAG),latest)"|' \
 		$(TARGET_DIR)/chart/values.yaml
 	helm package $(TARGET_DIR)/chart --version $(VERSION) --app-version $(VERSION) --destination $(PACKAGES)
