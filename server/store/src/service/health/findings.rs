@@ -280,7 +280,10 @@ fn quota(facts: &ClusterFacts) -> Option<HealthFinding> {
 
 /// The failures that the topology cannot survive, even if all members are healthy.
 fn topology(facts: &ClusterFacts) -> Option<HealthFinding> {
-    if facts.membership.is_joint() {
+    // The leader has just removed itself, or has joined so recently that this node does not list it yet.
+    let is_leader_unlisted =
+        facts.has_leader && facts.leader().is_none() && facts.members.iter().all(MemberFacts::is_reachable);
+    if facts.membership.is_joint() || is_leader_unlisted {
         let step = "Run `quorate status` again: the change completes when a quorum of the old voters and a quorum of \
                     the new voters respond.";
         return Some(finding(Degraded, "A change of the voters is in progress.", step));

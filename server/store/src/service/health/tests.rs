@@ -343,3 +343,10 @@ fn expiring_certificate_is_reported_in_advance() {
         assert_eq!((shown.len(), shown[0].node.as_str(), shown[0].seconds_left), (1, "n2", left));
     }
 }
+
+#[test]
+fn a_leader_that_is_no_member_is_a_change_in_progress() {
+    let mut facts = cluster("v v v");
+    facts.members[0].role = NodeStatus::Follower;
+    assert_eq!(expect(&facts, Degraded, "A change of the voters").leader, None);
+}
