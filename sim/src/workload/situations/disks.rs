@@ -149,6 +149,37 @@ pub(super) fn interrupted_rebuild(it: &mut Situation) {
     }
 }
 
+/// A running node's log is corrupted when it has several segments. The scrubber finds that while the store, whose
+/// commits are slow, lacks their entries, and the node may lose power. Or only the pass after the faults finds it.
+pub(super) fn corrupt_older_segment(it: &mut Situation) {
+    const CORRUPT_MS: u64 = READY_MS + 800;
+    it.plan.setup.segment_kib = 32;
+    it.plan.setup.snapshot_every_entries = 2_000;
+    it.plan.setup.keep_entries = 200;
+    let padding_bytes = it.padding_bytes(4_000, 8_000);
+    let workload = Workload {
+        clients: 3,
+        bursts_ms: vec![READY_MS],
+        burst_ops: 6,
+        read_per_mille: 0,
+        padding_bytes,
+        ..Workload::default()
+    };
+    it.clients(&[Rest], workload);
+    let victim = Victim::Node(it.any_node());
+    let pick = it.rng.next();
+    let rot = DiskFault::Rot { victim, place: Place::RunningLog, rot: Rot::Bit, pick, power: false };
+    it.disk_fault(CORRUPT_MS, 0, rot);
+    if it.rng.chance(500) {
+        const SCRUB_MS: u64 = CORRUPT_MS + 200;
+        it.knob("scrub.first_pass_after", SCRUB_MS, SCRUB_MS);
+        let ms = it.rng.between(100, 600);
+        it.disk_fault(READY_MS, 3_000, DiskFault::SlowSyncs { victim, class: FileClass::Store, ms });
+        let at_ms = SCRUB_MS + it.rng.between(100, 1_500);
+        it.fault(at_ms, 100, FaultSpec::PowerLoss(victim));
+    }
+}
+
 fn fill(it: &mut Situation, victim: Victim, at_ms: u64, for_ms: u64) {
     let room_kib = it.rng.below(12);
     it.disk_fault(at_ms, for_ms, DiskFault::Full { victim, room_kib, restart: false });

@@ -30,6 +30,7 @@ const SITUATIONS: &[fn(&mut Situation)] = &[
     disks::slow_commit_during_backup,
     disks::lost_write_before_power_loss,
     disks::interrupted_rebuild,
+    disks::corrupt_older_segment,
     cluster::stop_with_stalled_disk,
     cluster::removal_during_writes,
     cluster::restarts_between_writes,
