@@ -71,7 +71,8 @@ impl Drop for SlowDisk {
     fn drop(&mut self) {
         // Otherwise the rule would apply to the next disk on the same device.
         let _ = self.throttle(0);
-        let _ = run(&["umount", &self.path.display().to_string()]);
+        // A node may still have files open. The kernel then releases the file system and the device when it exits.
+        let _ = run(&["umount", "--lazy", &self.path.display().to_string()]);
         let _ = run(&["losetup", "--detach", &self.device]);
     }
 }
