@@ -100,8 +100,8 @@ impl Corrupter {
     /// Flips single bits.
     async fn flip_bits(&mut self, path: &Path, bytes: &[u8], every: usize) -> Result<(), String> {
         // All-zero areas are sampled more sparsely.
-        let used = |at: usize| bytes[at / 64 * 64..].iter().take(64).any(|byte| *byte != 0);
-        for at in (0..bytes.len()).filter(|at| at % if used(*at) { every } else { 32 * every } == 0) {
+        let is_used = |at: usize| bytes[at / 64 * 64..].iter().take(64).any(|byte| *byte != 0);
+        for at in (0..bytes.len()).step_by(every).filter(|at| at % (32 * every) == 0 || is_used(*at)) {
             let bit = 1 << (at / every % 8);
             let what = format!("{}: bit {bit:#x} of byte {at} is flipped", path.display());
             self.try_with(&what, path, at, &[bytes[at] ^ bit]).await?;

@@ -5,12 +5,19 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
 
 use rustix::fs::statvfs;
 use rustix::process::geteuid;
 
 use crate::random::Random;
 use crate::skip::skip;
+
+/// The content of a ballast file.
+static INCOMPRESSIBLE_MIB: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    let mut random = Random::new(1);
+    (0..1 << 17).flat_map(|_| random.number().to_le_bytes()).collect()
+});
 
 /// The file system on a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,11 +144,8 @@ impl SmallDisk {
     /// Creates the ballast file with at most `mib` MiB.
     pub fn occupy(&self, mib: u64) {
         let mut file = fs::File::create(self.path().join("ballast")).expect("a name fits");
-        // Incompressible data.
-        let mut random = Random::new(1);
-        let bytes: Vec<u8> = (0..1 << 17).flat_map(|_| random.number().to_le_bytes()).collect();
-        let is_full = (0..mib).any(|_| file.write_all(&bytes).is_err());
-        while is_full && file.write_all(&bytes[..4096]).is_ok() {}
+        let is_full = (0..mib).any(|_| file.write_all(&INCOMPRESSIBLE_MIB).is_err());
+        while is_full && file.write_all(&INCOMPRESSIBLE_MIB[..4096]).is_ok() {}
         // Some file systems allocate the blocks only when the data is written back.
         let _ = file.sync_all();
     }
