@@ -18,6 +18,7 @@ use quorate_check::log_order::{
 };
 
 use super::{Run, auth, idempotency, kv, limits, locks, settings};
+use crate::api::lease::{LeaseRequest, LeaseResponse};
 use crate::api::{Rejection, Request, Response, Semantics};
 use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal};
@@ -48,7 +49,7 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<Vec<(usize
         .collect();
     let mut known = BTreeMap::new();
     let mut fits = |call: usize, step: usize| {
-        calls[call].has_revision_of(step) && *known.entry((call, step)).or_insert_with(|| calls[call].fits(step))
+        calls[call].resembles(step) && *known.entry((call, step)).or_insert_with(|| calls[call].fits(step))
     };
 
     let needs_step = |call: &AtomicCall<'_>| {
@@ -91,9 +92,16 @@ impl AtomicCall<'_> {
         self.window.start() + 1..=*self.window.end()
     }
 
-    /// A write of keys returns the revision after it. With thousands of concurrent writes, that spares most tries.
-    fn has_revision_of(&self, step: usize) -> bool {
-        !self.call.request.is_write() || self.returns_revision_of(step)
+    /// A write of keys returns the revision after it, and a grant returns the lease that it has added. With thousands
+    /// of concurrent writes, that spares most tries.
+    fn resembles(&self, step: usize) -> bool {
+        let has_lease = |step: usize, id: i64| self.timeline.steps[step].state.leases.exists(id);
+        match (&self.call.request, self.call.response()) {
+            (Request::Lease(LeaseRequest::Grant { .. }), Some(Response::Lease(LeaseResponse::Ttl { id, .. }))) => {
+                step > 0 && has_lease(step, *id) && !has_lease(step - 1, *id)
+            }
+            (request, _) => !request.is_write() || self.returns_revision_of(step),
+        }
     }
 
     /// `true` also for a response without a revision.
@@ -131,14 +139,14 @@ impl AtomicCall<'_> {
         let steps = &self.timeline.steps;
         // A write has the context of its own entry, which is a later one.
         let contexts = steps[step..=*self.window.end().max(&step)].iter().take(2);
-        self.has_revision_of(step)
+        self.resembles(step)
             && contexts.into_iter().any(|it| self.leads(&steps[step].state, &it.context, &steps[step].state))
     }
 
     fn fits(&self, step: usize) -> bool {
         let before = &self.timeline.steps[step - 1];
         let after = &self.timeline.steps[step];
-        after.request.is_some() && self.has_revision_of(step) && self.leads(&before.state, &after.context, &after.state)
+        after.request.is_some() && self.resembles(step) && self.leads(&before.state, &after.context, &after.state)
     }
 
     /// Whether the call leads from one state to the other, with its outcome if it has one.

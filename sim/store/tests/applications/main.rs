@@ -25,3 +25,7 @@ mod scheduler_test;
 // The examples' tests are also those of a project whose `main.rs` is the example: see `tests/docs/embedding/run`.
 use discovery::{Directory, PREFIX, follow, register};
 use scheduler::schedule;
+
+/// The system allocator takes a sixth of a run's time.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

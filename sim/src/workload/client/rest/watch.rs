@@ -85,7 +85,7 @@ fn encode(watch: &RestWatch) -> Builder {
 /// The next complete message, without its terminator.
 fn take_message(buffer: &mut BytesMut, is_event_stream: bool) -> Option<String> {
     let terminator = if is_event_stream { &b"\n\n"[..] } else { b"\n" };
-    let len = buffer.windows(terminator.len()).position(|it| it == terminator)?;
+    let len = memchr::memmem::find(buffer, terminator)?;
     Some(String::from_utf8_lossy(&buffer.split_to(len + terminator.len())[..len]).into_owned())
 }
 
@@ -107,7 +107,7 @@ fn parse(exchange: &Exchange, watch: &RestWatch, text: &str) -> Result<(WatchRes
 /// The id and the data of a server-sent event.
 fn parse_event(text: &str) -> Option<(Option<EventId>, &str)> {
     let Some(rest) = text.strip_prefix("id: ") else { return Some((None, text.strip_prefix("data: ")?)) };
-    let (id, data) = rest.split_once("\ndata: ").filter(|(_, data)| !data.contains(['\n', '\r']))?;
+    let (id, data) = rest.split_once("\ndata: ").filter(|(_, data)| !data.contains('\n') && !data.contains('\r'))?;
     let (revision, events) = id.split_once('.').unwrap_or((id, "0"));
     Some((Some(EventId { revision: revision.parse().ok()?, events: events.parse().ok()? }), data))
 }
