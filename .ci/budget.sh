@@ -2,8 +2,9 @@
 # Reports the CPU time of a run in units of a fixed workload, so that runs on different hosts can be compared.
 
 # What the default steps may use from a fresh clone. Exceeding it is reported, but does not fail the run.
-# This is 70 % of the 6,235 s that 3feb572 used on a host where a unit took 2.63 s.
-budget_units=1660
+# This is 70 % of the 2,940 s that the default steps of 3feb572 used with Rust 1.100, where a unit took 1.11 s.
+# The unit depends on the compiler, so a new one needs a new measurement.
+budget_units=1840
 
 # Prints the source of the workload. Like most of a run, compiling it is instantiating and optimising generic code.
 # A change here changes the unit, and with it the meaning of the budget.
