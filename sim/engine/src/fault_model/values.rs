@@ -28,6 +28,9 @@ impl FaultModel {
         if !self.is_cluster_bootstrapped(drives) {
             return Err("the cluster is not bootstrapped yet");
         }
+        if self.initial_members == 1 {
+            return Err("no other node has a copy");
+        }
         if !self.has_only_corrupt_values(drives) {
             return Err("another fault may have destroyed the other copies");
         }
