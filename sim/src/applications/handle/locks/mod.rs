@@ -21,6 +21,7 @@ use super::data::{Part, entry_text, quoted};
 use super::leases::{self, ENDLESS_TTL};
 use super::transactions::{self, Condition, equals, put_new_value};
 use crate::applications::goals;
+use crate::knobs;
 
 const EXCLUSIVE: &str = "the handle grants a lock only to the first in its queue";
 pub(super) const ACQUIRED: &str = "a waiter of the handle gets a lock that is released";
@@ -76,8 +77,12 @@ const LATENCIES_PER_TTL: u32 = 3 * 4;
 
 /// A TTL that is long enough for a waiter to get its lock.
 pub(super) fn draw_ttl(actor: &Actor) -> Duration {
-    let latency = Duration::from_micros(actor.records().plan.setup.latency_us);
-    Duration::from_secs(1 + (LATENCIES_PER_TTL * latency).as_secs() + actor.below(2))
+    let plan = &actor.records().plan;
+    let latency = Duration::from_micros(plan.setup.latency_us);
+    // If a node makes one write at a time, each renewal first waits for the waiter's other write.
+    let is_serial = knobs::value(plan, "config.writes_in_flight_max") == 1;
+    let writes_per_renewal = if is_serial { 2 } else { 1 };
+    Duration::from_secs(1 + (writes_per_renewal * LATENCIES_PER_TTL * latency).as_secs() + actor.below(2))
 }
 
 /// The holder: the entry that was created first. An entry has a lease, and its key ends in a hexadecimal number.
