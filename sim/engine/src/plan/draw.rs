@@ -12,7 +12,8 @@ impl RunPlan {
     /// Draws the plan of a seed.
     pub fn draw(seed: u64) -> Self {
         let mut shape = SplitMix::labelled(seed, "shape");
-        let nodes = if shape.chance(600) { 3 } else { 5 };
+        // A run with five nodes takes twice the time, and few faults need more than three.
+        let nodes = if shape.chance(800) { 3 } else { 5 };
         let heal_ms = shape.between(5_000, 15_000);
         let mut workload = Workload::draw(&mut SplitMix::labelled(seed, "workload"), heal_ms);
         workload.draw_crashes_and_retries(&mut SplitMix::labelled(seed, "client habits"));
