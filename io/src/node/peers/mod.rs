@@ -122,7 +122,9 @@ impl PeerProber {
         if let Some(took) = took {
             self.ctx.identity.traffic().of(id).round_trips.record(took);
         }
-        self.tracker.members().entry(id).or_default().round_trip = took;
+        // A ping succeeds after its timeout only if this process was paused. That pause must not extend the timeouts:
+        // they also limit how much of an outage counts as cluster time.
+        self.tracker.members().entry(id).or_default().round_trip = took.map(|took| took.min(PING_TIMEOUT));
         self.tracker.adapt_round_trip();
     }
 
