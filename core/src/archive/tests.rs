@@ -146,6 +146,15 @@ fn a_plan_starts_at_the_newest_base_before_its_target() {
 }
 
 #[test]
+fn a_late_base_of_an_old_state_does_not_hide_earlier_times() {
+    let mut timeline = timeline(&[3, 25], &[(1, 30), (31, 40)]);
+    timeline.bases[0].name.point.time = at(35);
+    assert_eq!(timeline.windows()[0].start, Point { time: at(25), ..point(3) });
+    assert_eq!(planned(&timeline, Target::Time(at(28))), Ok((25, vec![30])));
+    assert_matches!(planned(&timeline, Target::Time(at(24))), Err(PlanError::TooOld { .. }));
+}
+
+#[test]
 fn a_plan_never_stops_before_its_target() {
     let timeline = timeline(&[3, 25], &[(1, 10), (21, 30), (36, 40)]);
     let gap = |after, last| Err(PlanError::Missing(Gap { timeline: FIRST, after: point(after), last }));

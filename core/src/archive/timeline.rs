@@ -11,7 +11,7 @@ const TIME_TOLERANCE: Duration = Duration::from_secs(1);
 /// A range of states, all of which can be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// The oldest, which is a base.
+    /// The oldest, which is a base. Its time is the earliest of all bases in the window.
     pub start: Point,
     /// The newest.
     pub end: Point,
@@ -135,8 +135,13 @@ impl Timeline {
         let mut windows: Vec<Window> = Vec::new();
         for base in self.bases.iter().map(|base| base.name.point) {
             match windows.last_mut() {
-                Some(window) if base.index < window.end.index => {}
-                Some(window) if base.index == window.end.index => window.end.time = window.end.time.max(base.time),
+                Some(window) if base.index <= window.end.index => {
+                    // A former leader may have taken an older state after its successor took this one.
+                    window.start.time = window.start.time.min(base.time);
+                    if base.index == window.end.index {
+                        window.end.time = window.end.time.max(base.time);
+                    }
+                }
                 _ => {
                     let next_run = runs.get(runs.partition_point(|run| run.last.index <= base.index));
                     let end = next_run.filter(|run| run.first <= base.index + 1).map_or(base, |run| run.last);

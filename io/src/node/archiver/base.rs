@@ -78,6 +78,8 @@ impl Archiver {
 
     /// It continues if the node loses its leadership, or frequent elections would prevent every base.
     async fn upload_base(&self, timeline: TimelineId) -> io::Result<()> {
+        // A restore takes a base for the cluster's state at its time, but a leader that is cut off has an old state.
+        self.applied_after_barrier().await?;
         let durable = durable_state(&self.ctx, &self.space, self.ctx.store.applied()).await;
         let (manifest, chunks) = durable.map_err(io::Error::other)?;
         let time = Runtime::wall_time();

@@ -48,7 +48,7 @@ impl Archiver {
     }
 
     /// The applied index, once it includes everything that was committed before this call.
-    async fn applied_after_barrier(&self) -> io::Result<Option<u64>> {
+    pub(super) async fn applied_after_barrier(&self) -> io::Result<Option<u64>> {
         let view = self.reads.read(Consistency::Linearizable).await.map_err(io::Error::other)?;
         Ok(view.applied().map(|last| last.index))
     }
