@@ -84,7 +84,11 @@ fn quorum(facts: &ClusterFacts) -> Option<HealthFinding> {
         let all = reachable.len() + unreachable.len();
         let unreachable = names(&unreachable);
         let reachable = reachable.len();
-        let reason = format!("There is no quorum: {node} reaches {reachable} of {all} voters, and not {unreachable}.");
+        let mut reason =
+            format!("There is no quorum: {node} reaches {reachable} of {all} voters, and not {unreachable}.");
+        if facts.membership.is_joint() {
+            reason += " The voters are changing, so a majority of the old and a majority of the new ones are needed.";
+        }
         let step = format!(
             "Start {stopped} again. If only {node} is cut off, `quorate status --api ADDR` at another node shows that. \
              If their disks are lost permanently, see \"Recover from a disaster\" in the manual."
@@ -158,7 +162,10 @@ fn member_finding(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFi
         format!("Run `quorate status` again. If it lasts, read the log of {name}, and check its disk and its network.");
     let (reason, step) = if member.has_lost_data() {
         let step = if facts.has_leader {
-            format!("Run `quorate member remove {name}`, and see \"Replace a machine\" in the manual.")
+            format!(
+                "If the new node is set to replace lost members, wait for that. Otherwise run `quorate member remove \
+                 {name}`, and see \"Replace a machine\" in the manual."
+            )
         } else {
             "First get a quorum back, and check with `quorate status`.".to_owned()
         };
