@@ -4,6 +4,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::Bytes;
 use quorate_core::store_file::BLOCK_BYTES;
+use quorate_core::store_index::Extent;
 
 use super::Result;
 use super::directory::{StoreDirectory, store_name};
@@ -92,6 +93,12 @@ impl StoreView {
             }
         }
         Ok(step)
+    }
+
+    /// The locations of the values that a pass would verify, for the simulator. Reads the whole index.
+    pub fn durable_extents(&self) -> Vec<Extent> {
+        let rows = self.base.rows(Unbounded, Unbounded).map_while(Result::ok);
+        rows.filter_map(|(_, row)| Some(row.tail?.extent)).collect()
     }
 }
 

@@ -13,9 +13,6 @@ use crate::property::REPAIRS_ITSELF;
 /// Enough for a pass, a repair's longest backoff and a rewrite.
 const REPAIRS_WITHIN_NS: u64 = 60_000_000_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const COMMITS_WITHIN_NS: u64 = 10_000_000_000;
-/// Short, so that a rewrite that only this commit starts has no time to hide the corruption.
-const COMMIT_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 impl SimCluster {
     /// Call it once the cluster has recovered from all other faults.
@@ -30,10 +27,6 @@ impl SimCluster {
         for index in corrupt {
             while let Some(what) = self.repairable_corruption(index) {
                 if global_now() >= due_ns {
-                    if self.is_released_by_commit(index).await {
-                        self.monitor.reached("corrupt values that only uncommitted rows had");
-                        break;
-                    }
                     let what = format!("n{} has not repaired {what}", self.members[index].machine.node());
                     return self.monitor.report(Violation::new(REPAIRS_ITSELF, what, []));
                 }
@@ -41,25 +34,6 @@ impl SimCluster {
             }
             self.monitor.reached("runs in which a requested scrub had corruption to repair");
         }
-    }
-
-    /// Rows that are not committed yet may still refer to a file that a rewrite has replaced. No restart reads that
-    /// file, so its corruption is repaired, and the next commit releases it.
-    async fn is_released_by_commit(&self, index: usize) -> bool {
-        let member = &self.members[index];
-        let node = member.live().expect("only a running node has repairable corruption").node;
-        // A commit is followed by a purge, which would hide a corrupt segment.
-        if self.fault_model.corrupt_segment_of(member.machine.node(), member.machine.drive()).is_some() {
-            return false;
-        }
-        let store = node.store().clone();
-        let applied = store.applied();
-        drop(member.machine.spawn(async move { node.start_commit().await }));
-        let due_ns = global_now() + COMMITS_WITHIN_NS;
-        while store.durable() < applied && global_now() < due_ns {
-            SimRuntime::sleep(COMMIT_POLL_INTERVAL).await;
-        }
-        self.repairable_corruption(index).is_none()
     }
 
     /// A node may also stop on its corruption, which other rules check.

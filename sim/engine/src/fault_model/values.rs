@@ -55,7 +55,8 @@ impl FaultModel {
         Ok(())
     }
 
-    /// Describes a value of `view` that is corrupt on the medium, if only values of this node were corrupted.
+    /// Describes a durable value of `view` that is corrupt on the medium, if only values of this node were corrupted.
+    /// Uncommitted rows may still refer to a file that a rewrite has replaced, but no restart reads that file.
     pub(crate) fn corrupt_value_in(&self, node: u32, drive: &Drive, view: &StoreView) -> Option<String> {
         if self.has_intact_store(node) || !self.lock().machine(node).has_only_corrupt_values {
             return None;
@@ -66,7 +67,7 @@ impl FaultModel {
             let wanted = Fingerprint { tail_len: extent.len, tail_crc: extent.crc, ..Fingerprint::default() };
             files.get(&path_of(*extent)).and_then(|file| file.get(range)).is_some_and(|tail| !wanted.is_tail(tail))
         };
-        let extent = extents_of(view).into_iter().find(is_corrupt)?;
+        let extent = meter::unmetered(|| view.durable_extents()).into_iter().find(is_corrupt)?;
         Some(format!("the value at offset {} of {}", extent.offset, extent.file.name()))
     }
 
