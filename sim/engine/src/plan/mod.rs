@@ -719,13 +719,13 @@ mod tests {
 
     #[test]
     fn some_seed_draws_each_class_and_some_seed_lacks_it() {
-        let plans: Vec<RunPlan> = (0..300).map(RunPlan::draw).collect();
         // The rarest classes are in fewer than one plan in a hundred.
-        let classes: BTreeSet<&str> =
-            (0..1_000).flat_map(|seed| RunPlan::draw(seed).faults).map(|f| f.kind.class()).collect();
-        let of_maintenance_runs = ["removal that would lose the quorum"];
+        let plans: Vec<RunPlan> = (0..1_000).map(RunPlan::draw).collect();
+        let classes: BTreeSet<&str> = plans.iter().flat_map(|p| &p.faults).map(|f| f.kind.class()).collect();
+        let of_maintenance_runs = [Mistake::Remove { node: 1 }.class()];
         let known = fault_classes().into_iter().chain(mistakes()).chain(of_maintenance_runs).collect();
         assert_eq!(classes, known, "exactly the enabled classes are drawn");
+        let plans = &plans[..300];
         for class in classes {
             let lacks = |plan: &&RunPlan| plan.faults.iter().all(|f| f.kind.class() != class);
             assert!(plans.iter().filter(lacks).count() > 20, "{class} is nearly everywhere");
