@@ -11,8 +11,8 @@
 //!
 //! - It is monotonic and never runs faster than a leader's clock. So a TTL of ten seconds lasts at least ten seconds,
 //!   given clock drift of at most [`CLOCK_DRIFT_PER_MILLE`](crate::config::CLOCK_DRIFT_PER_MILLE).
-//! - It stops while there is no leader or no quorum confirms the leader. So an outage does not shorten a TTL, even if
-//!   all machines were suspended.
+//! - It stops while there is no leader or no quorum confirms the leader. So an outage shortens a TTL by at most an
+//!   election timeout, even if all machines were suspended.
 //!
 //! No interval is counted twice: a command counts only in its leader's term, and everything in a new leader's log was
 //! proposed before its election.
