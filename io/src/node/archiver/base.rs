@@ -78,8 +78,6 @@ impl Archiver {
 
     /// It continues if the node loses its leadership, or frequent elections would prevent every base.
     async fn upload_base(&self, timeline: TimelineId) -> io::Result<()> {
-        // A restore takes a base for the cluster's state at its time, but a leader that is cut off has an old state.
-        self.applied_after_barrier().await?;
         let durable = durable_state(&self.ctx, &self.space, self.ctx.store.applied()).await;
         let (manifest, chunks) = durable.map_err(io::Error::other)?;
         let time = Runtime::wall_time();
@@ -100,8 +98,10 @@ impl Archiver {
         let job = self.ctx.store.background_job(BackgroundKind::Backup);
         let body = stream::iter([Ok(start)]).chain(stream::try_unfold((blocks, job), next_block));
         let upload = async {
-            // A base that is ahead of the log would look like the end of a gap.
-            self.upload_log_up_to(name.point.index).await?;
+            // The log must have all that was committed by the base's time, which a former leader does not know.
+            // Otherwise the base would look like the end of a gap, or show that the cluster was idle until then.
+            let committed = self.applied_after_barrier().await?.unwrap_or(0);
+            self.upload_log_up_to(committed).await?;
             self.put(ObjectName::Base(timeline, name), BackgroundKind::Backup, body.boxed()).await
         };
         let bytes = match Runtime::select2(Box::pin(upload), Box::pin(self.base_is_too_costly())).await {
