@@ -22,6 +22,7 @@
 //! | `head` | the end of a timeline: where the log continues, when a base is due, and what has expired |
 //! | `catalog` | the listing of an archive, and the choice of a timeline |
 //! | `timeline` | the points that a timeline can restore, and the objects for each |
+//! | `time_search` | the state at a time, by the marks |
 
 mod catalog;
 mod head;
@@ -31,6 +32,7 @@ mod object;
 mod point;
 #[cfg(test)]
 mod tests;
+mod time_search;
 mod timeline;
 mod timestamp;
 
@@ -42,5 +44,6 @@ pub use self::object::{
     FORMAT_VERSION, Header, ObjectDecoder, ObjectEncoder, ObjectError, ObjectPart, decode_entries, encode_entry,
 };
 pub use self::point::{Point, Target};
-pub use self::timeline::{Gap, Plan, PlanError, Timeline, Window, point_at};
+pub use self::time_search::TimeSearch;
+pub use self::timeline::{Gap, Plan, PlanError, Timeline, Window};
 pub use self::timestamp::Timestamp;

@@ -38,7 +38,7 @@ impl Target {
 
     /// Whether no entry after `point` is needed to find the target.
     pub(super) fn is_settled_by(self, point: Point) -> bool {
-        self.precedes(point) || self == Self::Revision(point.revision)
+        matches!(self, Self::Revision(revision) if revision <= point.revision)
     }
 }
 

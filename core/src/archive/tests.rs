@@ -61,6 +61,18 @@ fn mark(index: u64, since_s: u64) -> Mark {
     Mark { point: point(index), since: at(since_s), digest: Digest::from_number(index + 2) }
 }
 
+/// The state at a time, by the marks of these objects after the base 1.
+fn search(seconds: u64, objects: &[&[Mark]]) -> Result<Point, PlanError> {
+    let mut search = TimeSearch::new(at(seconds), point(1));
+    for marks in objects {
+        search.add_marks(marks);
+        if search.is_finished() {
+            break;
+        }
+    }
+    search.result()
+}
+
 fn decode(name: ObjectName, bytes: &[u8]) -> Result<Vec<ObjectPart>, ObjectError> {
     let mut decoder = ObjectDecoder::new(name);
     let mut parts = Vec::new();
@@ -137,11 +149,15 @@ fn a_plan_starts_at_the_newest_base_before_its_target() {
         (Target::Revision(101), 3, &[10, 30]),
         (Target::Revision(250), 3, &[10, 30]),
         (Target::Revision(251), 25, &[30]),
-        (Target::Time(at(10)), 3, &[10, 30]),
-        (Target::Time(at(25)), 25, &[30]),
-        (Target::Time(at(40)), 25, &[30, 40]),
+        (Target::Time(at(10)), 3, &[10, 30, 40]),
+        (Target::Time(at(25)), 25, &[30, 40]),
     ] {
         assert_eq!(planned(&timeline, target), Ok((base, logs.to_vec())), "{target}");
+    }
+    for (index, objects) in [(3, 0), (4, 1), (10, 1), (11, 2), (40, 3)] {
+        let mut plan = timeline.plan(Target::Time(at(10))).expect("the window has that time");
+        plan.end_at(index);
+        assert_eq!(plan.logs.len(), objects, "{index}");
     }
 }
 
@@ -150,8 +166,15 @@ fn a_late_base_of_an_old_state_does_not_hide_earlier_times() {
     let mut timeline = timeline(&[3, 25], &[(1, 30), (31, 40)]);
     timeline.bases[0].name.point.time = at(35);
     assert_eq!(timeline.windows()[0].start, Point { time: at(25), ..point(3) });
-    assert_eq!(planned(&timeline, Target::Time(at(28))), Ok((25, vec![30])));
+    assert_eq!(planned(&timeline, Target::Time(at(28))), Ok((25, vec![30, 40])));
     assert_matches!(planned(&timeline, Target::Time(at(24))), Err(PlanError::TooOld { .. }));
+}
+
+#[test]
+fn a_late_log_before_a_gap_does_not_hide_the_next_window() {
+    let mut timeline = timeline(&[3, 25], &[(1, 10), (26, 40)]);
+    timeline.logs[0].name.last.time = at(35);
+    assert_eq!(planned(&timeline, Target::Time(at(28))), Ok((25, vec![40])));
 }
 
 #[test]
@@ -176,14 +199,28 @@ fn a_plan_never_stops_before_its_target() {
 fn a_time_is_restored_only_if_the_marks_tell_what_preceded_it() {
     // The cluster was idle until second 50. The node that recorded the last mark was down from second 60 on.
     let marks = [mark(2, 1), mark(50, 50), mark(90, 60)];
-    let index_at = |seconds| point_at(at(seconds), point(1), &marks).map(|point| point.index);
+    let index_at = |seconds| search(seconds, &[&marks]).map(|point| point.index);
     assert_eq!([1, 2, 49, 50, 61, 90].map(index_at), [1, 2, 2, 50, 50, 90].map(Ok));
     assert_eq!(index_at(62), Err(PlanError::UnknownTime { time: at(62), before: point(50), after: point(90) }));
 
     let restart = Mark { point: Point { revision: 10, ..point(90) }, ..mark(90, 0) };
-    assert_eq!(point_at(at(62), point(1), &[restart]), Ok(point(1)), "no revision was written meanwhile");
+    assert_eq!(search(62, &[&[restart], &[mark(91, 90)]]), Ok(point(1)), "no revision was written meanwhile");
     let unknown = PlanError::UnknownTime { time: at(62), before: point(1), after: point(91) };
-    assert_eq!(point_at(at(62), point(1), &[restart, mark(91, 0)]), Err(unknown), "the node then caught up");
+    assert_eq!(search(62, &[&[restart, mark(91, 0)]]), Err(unknown), "the node then caught up");
+}
+
+#[test]
+fn the_late_mark_of_a_former_leader_does_not_end_a_search() {
+    // The leader was paused from second 2 to 80. Its successor has marked entries 2 to 50.
+    let successor = [mark(2, 1), mark(5, 4), mark(50, 49)];
+    for revision in [10, 20] {
+        let late = Mark { point: Point { index: 2, revision, time: at(80) }, ..mark(2, 1) };
+        assert_eq!(search(30, &[&[late], &successor]), Ok(point(5)));
+        let unknown = PlanError::UnknownTime { time: at(30), before: point(1), after: late.point };
+        assert_eq!(search(30, &[&[late]]), Err(unknown), "the successor's writes are not archived");
+    }
+    let clock_set_back = Mark { point: Point { time: at(3), ..point(60) }, ..mark(60, 2) };
+    assert_eq!(search(30, &[&successor, &[clock_set_back]]), Ok(point(5)));
 }
 
 #[test]

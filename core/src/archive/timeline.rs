@@ -1,12 +1,8 @@
 //! The points that a timeline can restore, and the objects that each needs.
 
 use std::fmt;
-use std::time::Duration;
 
-use super::{BaseName, LogName, Mark, Point, Stored, Target, TimelineId, Timestamp};
-
-/// A restore to a time may lack the writes of this period before that time. Marks are usually ten times as dense.
-const TIME_TOLERANCE: Duration = Duration::from_secs(1);
+use super::{BaseName, LogName, Point, Stored, Target, TimelineId, Timestamp};
 
 /// A range of states, all of which can be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +29,9 @@ pub struct Gap {
 pub struct Plan {
     /// The base.
     pub base: Stored<BaseName>,
-    /// The target is within the last, or at its start. Each ends after the one before it, and may overlap it.
+    /// Each ends after the one before it, and may overlap it. The target is within the last, or at its start. For a
+    /// time they go on to the end of the window, until a [search](super::TimeSearch) tells where to
+    /// [end the plan](Self::end_at).
     pub logs: Vec<Stored<LogName>>,
 }
 
@@ -198,7 +196,10 @@ impl Timeline {
     fn window_for(&self, target: Target) -> Result<Window, PlanError> {
         let windows = self.windows();
         let Some(&last) = windows.last() else { return Err(PlanError::NoBase(self.id)) };
-        if let Some(window) = windows.iter().find(|window| window.contains(target)) {
+        let mut matching = windows.iter().filter(|window| window.contains(target));
+        // The late upload of a former leader extends a window into the times of the next one.
+        let window = if let Target::Time(_) = target { matching.next_back() } else { matching.next() };
+        if let Some(window) = window {
             return Ok(*window);
         }
         let Some(before) = windows.iter().rfind(|window| !target.precedes(window.start)) else {
@@ -234,6 +235,13 @@ impl Plan {
         self.logs.last().map_or(self.base.name.point, |log| log.name.last)
     }
 
+    /// Drops the objects that the state at this index does not need.
+    pub fn end_at(&mut self, index: u64) {
+        let before = self.logs.partition_point(|log| log.name.last.index < index);
+        let needed = if index > self.base.name.point.index { before + 1 } else { 0 };
+        self.logs.truncate(needed);
+    }
+
     /// The size of its objects.
     pub fn bytes(&self) -> u64 {
         self.logs.iter().map(|log| log.bytes).fold(self.base.bytes, u64::saturating_add)
@@ -249,24 +257,6 @@ impl Window {
             Target::Time(time) => (self.start.time..=self.end.time).contains(&time),
         }
     }
-}
-
-/// The state at `time`, given a state `from` that is not later, and marks that include those after it.
-///
-/// # Errors
-/// Writes that were applied well before `time` could be missing.
-pub fn point_at(time: Timestamp, from: Point, marks: &[Mark]) -> Result<Point, PlanError> {
-    let mut before = from;
-    for mark in marks.iter().filter(|mark| mark.point.index > from.index) {
-        if mark.point.time <= time {
-            before = mark.point;
-        } else if time.since(mark.since) <= TIME_TOLERANCE || time == before.time {
-            break;
-        } else if mark.point.revision != before.revision {
-            return Err(PlanError::UnknownTime { time, before, after: mark.point });
-        }
-    }
-    Ok(before)
 }
 
 impl fmt::Display for Gap {

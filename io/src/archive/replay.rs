@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_util::TryStreamExt;
 use futures_util::future::BoxFuture;
-use quorate_core::archive::{Plan, PlanError, Point, Target, TimelineId, Timestamp, point_at};
+use quorate_core::archive::{Plan, PlanError, Point, Target, TimeSearch, TimelineId, Timestamp};
 use quorate_core::snapshot::Manifest;
 use quorate_core::{StateMachine, StateRef};
 
@@ -44,7 +44,7 @@ pub(super) struct PinnedState {
 }
 
 impl Archive {
-    /// The revision that the store had at a time. It downloads at most the start of one object.
+    /// The revision that the store had at a time. It usually downloads only the start of one object.
     ///
     /// # Errors
     /// The archive cannot restore that time, or cannot be read.
@@ -81,9 +81,13 @@ impl Archive {
     pub(super) async fn locate(&self, target: Target) -> Result<Located, ArchiveError> {
         let catalog = self.catalog().await?;
         let timeline = catalog.choose(self.timeline, target).map_err(|error| self.unavailable(error))?;
-        let plan = timeline.plan(target).map_err(|error| self.unavailable(error))?;
+        let mut plan = timeline.plan(target).map_err(|error| self.unavailable(error))?;
         let point = match target {
-            Target::Time(time) => Some(self.find_time(timeline.id, &plan, time).await?),
+            Target::Time(time) => {
+                let point = self.find_time(timeline.id, &plan, time).await?;
+                plan.end_at(point.index);
+                Some(point)
+            }
             Target::Revision(_) if !plan.logs.is_empty() => None,
             _ => Some(plan.end()),
         };
@@ -95,10 +99,18 @@ impl Archive {
     }
 
     async fn find_time(&self, timeline: TimelineId, plan: &Plan, time: Timestamp) -> Result<Point, ArchiveError> {
-        let Some((last, earlier)) = plan.logs.split_last() else { return Ok(plan.base.name.point) };
-        let from = earlier.last().map_or(plan.base.name.point, |log| log.name.last);
-        let reader = self.read_logs(timeline, vec![*last]).try_next().await?.expect("one object was requested");
-        point_at(time, from, &reader.marks).map_err(|error| self.unavailable(error))
+        let mut search = TimeSearch::new(time, plan.base.name.point);
+        for log in &plan.logs {
+            if search.advance_to(log.name.last) {
+                continue;
+            }
+            let reader = self.read_logs(timeline, vec![*log]).try_next().await?.expect("one object was requested");
+            search.add_marks(&reader.marks);
+            if search.is_finished() {
+                break;
+            }
+        }
+        search.result().map_err(|error| self.unavailable(error))
     }
 
     pub(super) async fn replay_in(&self, scratch: ScratchStore, located: Located) -> Result<Replayed, ArchiveError> {
