@@ -204,9 +204,9 @@ fn a_time_is_restored_only_if_the_marks_tell_what_preceded_it() {
     assert_eq!(index_at(62), Err(PlanError::UnknownTime { time: at(62), before: point(50), after: point(90) }));
 
     let restart = Mark { point: Point { revision: 10, ..point(90) }, ..mark(90, 0) };
-    assert_eq!(search(62, &[&[restart], &[mark(91, 90)]]), Ok(point(1)), "no revision was written meanwhile");
+    assert_eq!(search(62, &[&[restart]]), Ok(point(1)), "no revision was written meanwhile");
     let unknown = PlanError::UnknownTime { time: at(62), before: point(1), after: point(91) };
-    assert_eq!(search(62, &[&[restart, mark(91, 0)]]), Err(unknown), "the node then caught up");
+    assert_eq!(search(62, &[&[restart, mark(91, 0), mark(92, 0)]]), Err(unknown), "the node then caught up");
 }
 
 #[test]

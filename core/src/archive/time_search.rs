@@ -16,8 +16,8 @@ pub struct TimeSearch {
     time: Timestamp,
     /// The newest state that the cluster had reached by that time.
     before: Point,
-    /// A newer state that it may have reached.
-    uncertain: Option<Point>,
+    /// A newer state that it may have reached: the first with another revision, if there is one.
+    uncertain: Option<Mark>,
     /// The index of the last entry that was searched.
     searched: u64,
     is_finished: bool,
@@ -56,7 +56,9 @@ impl TimeSearch {
                 self.is_finished = true;
                 return;
             }
-            self.uncertain = Some(mark.point);
+            if self.uncertain.is_none_or(|uncertain| uncertain.point.revision == self.before.revision) {
+                self.uncertain = Some(*mark);
+            }
             self.searched = mark.point.index;
         }
     }
@@ -67,8 +69,10 @@ impl TimeSearch {
     /// Writes that were applied well before the time could be missing.
     pub fn result(&self) -> Result<Point, PlanError> {
         let Self { time, before, .. } = *self;
-        let Some(after) = self.uncertain else { return Ok(before) };
-        if self.is_finished && after.revision == before.revision {
+        let Some(Mark { point: after, since, .. }) = self.uncertain else { return Ok(before) };
+        // A leader that has just started has all committed entries. One that was paused may lack its successor's.
+        let is_restart = since == Timestamp::default();
+        if after.revision == before.revision && (self.is_finished || is_restart) {
             return Ok(before);
         }
         Err(PlanError::UnknownTime { time, before, after })

@@ -76,7 +76,8 @@ pub enum PlanError {
         /// The newest point.
         newest: Point,
     },
-    /// The node that archived the log around this time was down or cut off, or has dropped marks in a long outage.
+    /// The node that archived the log around this time was down, paused or cut off, or has dropped marks in a long
+    /// outage.
     #[error(
         "the archive does not tell which writes preceded {time}; restore to {before}, to {after}, or to a revision \
          between them"
