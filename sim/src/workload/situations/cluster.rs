@@ -4,7 +4,7 @@ use quorate_sim::plan::{DiskFault, FaultSpec, MemberFault, Victim, Workload};
 use quorate_sim::platform::FileClass;
 
 use super::{NODES, READY_MS, Situation, all_nodes, every};
-use crate::workload::features::Feature::{Grpc, Locks, Maintenance, Rest, Watches};
+use crate::workload::features::Feature::{Archive, Elections, Grpc, History, Locks, Maintenance, Rest, Watches};
 
 /// A leader is asked to stop when it can neither commit its writes nor close its log.
 pub(super) fn stop_with_stalled_disk(it: &mut Situation) {
@@ -73,6 +73,19 @@ pub(super) fn waiters_without_quorum(it: &mut Situation) {
     let workload = Workload { clients: 10, bursts_ms: vec![READY_MS], burst_ops: 12, ..Workload::default() };
     it.clients(&[Rest, Grpc, Locks], workload);
     isolate_all(it);
+}
+
+/// A leader is suspended with writes that it has not archived, for longer than a restore to a time may lag. It then
+/// reaches the bucket before it learns of its successor.
+pub(super) fn suspended_archiver(it: &mut Situation) {
+    // The first writes of the burst grant leases, and so change no revision.
+    let at_ms = READY_MS + it.rng.between(4, 20);
+    let pause_ms = it.rng.between(8_000, 12_000);
+    let bursts_ms = vec![READY_MS, READY_MS + 2_000];
+    let workload = Workload { clients: 6, bursts_ms, burst_ops: 3, read_per_mille: 0, ..Workload::default() };
+    it.clients(&[Grpc, History, Elections, Archive], workload);
+    it.fault(at_ms, pause_ms + 2_000, FaultSpec::IsolateLeader);
+    it.fault(at_ms + 1, pause_ms, FaultSpec::Pause(Victim::Leader));
 }
 
 /// Cuts all links during the first burst, for longer than a request waits.

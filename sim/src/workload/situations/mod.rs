@@ -37,6 +37,7 @@ const SITUATIONS: &[fn(&mut Situation)] = &[
     cluster::partition_after_forwarded_writes,
     cluster::watchers_without_quorum,
     cluster::waiters_without_quorum,
+    cluster::suspended_archiver,
     clients::concurrent_large_reads,
     clients::scans_of_deleted_keys,
     clients::idempotent_writes_of_few_users,
