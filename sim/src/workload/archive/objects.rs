@@ -105,7 +105,10 @@ impl ArchivedRun<'_> {
         let start = Timestamp::from_unix_millis(now.unix_millis() - retention.as_millis() as u64);
         let start = if self.plan.has_clocks() { Timestamp::from_unix_millis(u64::MAX) } else { start };
         let windows = before.windows();
-        let needed = windows.iter().filter(|window| window.end.time >= start || Some(*window) == windows.last());
+        // A former leader's late upload can give an earlier window a time within the period. No restore uses it.
+        let first = windows.iter().rposition(|window| window.start.time <= start).unwrap_or(0);
+        let needed =
+            windows[first..].iter().filter(|window| window.end.time >= start || Some(*window) == windows.last());
         for window in needed {
             let is_kept = after
                 .windows()
