@@ -16,7 +16,7 @@
 //! continues in the node's newest state. That state is at least as recent, so the read keeps its consistency.
 //! Only a read that its caller ties to one state keeps its view.
 //!
-//! A read that meets a corrupt value waits for its repair, and restarts.
+//! A read that meets a corrupt value waits for its repair, and restarts in the newest state too.
 
 use std::any::Any;
 use std::pin::pin;
@@ -99,12 +99,14 @@ impl ScanView {
     /// the newest state, which may no longer have that value.
     async fn recover(&mut self, store: &Service, error: ReadError) -> Result<(), ReadError> {
         let view = self.get(store).await?.clone();
+        // A rewrite stores good copies only for the newest state. In an older one, a read could need the same repairs
+        // again and again.
+        self.release();
         let Err(error) = view.wait_for_repair(error).await else { return Ok(()) };
         let is_corrupt = matches!(error.0, Reason::Corrupt(_));
         if !is_corrupt || self.is_pinned || std::mem::replace(&mut self.has_met_lost_value, true) {
             return Err(error);
         }
-        self.release();
         Ok(())
     }
 }
