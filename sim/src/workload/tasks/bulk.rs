@@ -38,6 +38,10 @@ const FIXED: Numbers<u64> = 500..700;
 /// The lock whose queue has all of these keys, and so many pages. Clients only read it.
 pub(super) const LOCK: &str = "x";
 const BATCH_KEYS: u64 = 50;
+const PATCH_BYTES: &str = "repair.patch_bytes_max";
+/// A lost block has a hundred values that one listing needs, and a node rewrites its store once a second. With this
+/// much memory for good copies, their repair takes eight rewrites.
+const PATCH_BYTES_MIN: u64 = 512;
 const VALUE_BYTES: usize = 40;
 /// The size limit of the history, in runs that have one.
 const HISTORY_BYTES: u64 = 24 << 10;
@@ -107,6 +111,9 @@ impl Memory {
 pub(super) fn adapt(plan: &mut RunPlan) {
     // A sweep of hundreds of keys in tiny steps would outlast the run. The small budget shortens the steps anyway.
     plan.knobs.remove("apply.sweep_keys_max");
+    if let Some(bytes) = plan.knobs.get_mut(PATCH_BYTES) {
+        *bytes = PATCH_BYTES_MIN.max(*bytes);
+    }
     let mut rng = SplitMix::labelled(plan.seed, "cost");
     if rng.chance(FAULT_FREE_PER_MILLE) {
         let NodeSetup { snapshot_every_entries, keep_entries, .. } = plan.setup;
@@ -318,4 +325,16 @@ fn range(keys: Numbers<u64>) -> KeyRange {
 
 fn send(request: KvRequest) -> Task {
     Task::Send(request.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::workload::Preset;
+
+    #[test]
+    fn a_lost_block_is_repaired_in_a_few_rewrites() {
+        let drawn = (0..100).filter_map(|seed| Preset::Cost.draw(seed).knobs.remove(PATCH_BYTES));
+        assert_eq!(drawn.min(), Some(PATCH_BYTES_MIN));
+    }
 }
