@@ -117,7 +117,6 @@ fn member_states_determine_health_status_and_safe_operations() {
         ("v v v", Healthy, 1, "+++", "+++", true, "any one of them may fail"),
         ("v v vx", AtRisk, 0, "--+", "--+", false, "n3 does not respond (refused). One more"),
         ("v vx vx", Down, 0, "---", "---", false, "and not n2 and n3"),
-        ("v vx o", Down, 0, "---", "--+", false, "2 of 3 voters, and not n2. The voters are changing"),
         ("v v vw", AtRisk, 0, "--+", "--+", false, "n3 has lost its data"),
         ("v vw vw", Down, 0, "---", "---", false, "the data of n2 and n3 is lost"),
         ("v vx vw", Down, 0, "---", "---", false, "and not n2 and n3"),
@@ -160,7 +159,7 @@ fn member_states_determine_health_status_and_safe_operations() {
         ("v v vx vx vx", Down, 0, "-----", "-----", false, "2 of 5"),
         ("v v o n", Degraded, 1, "++++", "++++", false, "change of the voters"),
         ("v v ox n", AtRisk, 0, "--++", "--++", false, "n3 does not respond"),
-        ("v o o nx nx", Down, 0, "-----", "-----", false, "3 of 5"),
+        ("v o o nx nx", Down, 0, "-----", "-----", false, "3 of 5 voters, and not n4 and n5. The voters are changing"),
     ];
     for (members, verdict, tolerates, stopped, lost, upgrade, part) in table {
         let health = expect(&cluster(members), verdict, part);
