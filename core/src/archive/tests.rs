@@ -151,6 +151,7 @@ fn a_plan_starts_at_the_newest_base_before_its_target() {
         (Target::Revision(251), 25, &[30]),
         (Target::Time(at(10)), 3, &[10, 30, 40]),
         (Target::Time(at(25)), 25, &[30, 40]),
+        (Target::Time(at(40)), 25, &[30, 40]),
     ] {
         assert_eq!(planned(&timeline, target), Ok((base, logs.to_vec())), "{target}");
     }
