@@ -70,9 +70,10 @@ impl TimeSearch {
     pub fn result(&self) -> Result<Point, PlanError> {
         let Self { time, before, .. } = *self;
         let Some(Mark { point: after, since, .. }) = self.uncertain else { return Ok(before) };
-        // A leader that has just started has all committed entries. One that was paused may lack its successor's.
-        let is_restart = since == Timestamp::default();
-        if after.revision == before.revision && (self.is_finished || is_restart) {
+        // A leader that was paused may lack its successor's entries. One that has restarted, or has lost its marks, has
+        // no `since`. It catches up before it uploads, so at most its next upload is missing, as after any disaster.
+        let has_no_since = since == Timestamp::default();
+        if after.revision == before.revision && (self.is_finished || has_no_since) {
             return Ok(before);
         }
         Err(PlanError::UnknownTime { time, before, after })

@@ -122,8 +122,8 @@ impl PeerProber {
         if let Some(took) = took {
             self.ctx.identity.traffic().of(id).round_trips.record(took);
         }
-        // A ping succeeds after its timeout only if this process was paused. That pause must not extend the timeouts:
-        // they also limit how much of an outage counts as cluster time.
+        // A ping succeeds after its timeout only if this process was paused. The cap limits how far a pause extends the
+        // timeouts, which also determine how much of an outage counts as cluster time.
         self.tracker.members().entry(id).or_default().round_trip = took.map(|took| took.min(PING_TIMEOUT));
         self.tracker.adapt_round_trip();
     }
