@@ -175,6 +175,13 @@ async fn run_startup(
             Ok(assembled) => assembled,
             Err(error) => {
                 resources.release().await;
+                // The disk may fail only while the log and the store are closed, so the cause is determined after that.
+                let error = match error {
+                    StartError::Consensus(StopError::Raft(why)) => {
+                        StartError::Consensus(stop_cause(&config.storage, &log, &store, &why))
+                    }
+                    other => other,
+                };
                 // The peers may need this node's values for their own replay, so it must listen before it waits.
                 let has_failed = store.fault().is_some() || log.failure().is_some();
                 if store.corrupt_values().count() > 0 && !has_failed && !defers_replay {
@@ -275,8 +282,7 @@ async fn assemble(
         store.set_awaits_repairs(true);
     }
     let consensus = Consensus::start(id, raft_config, network, log, store).await;
-    let consensus = consensus
-        .map_err(|why| StartError::Consensus(stop_cause(&config.storage, &opened.log, &opened.store, &why)))?;
+    let consensus = consensus.map_err(|why| StartError::Consensus(StopError::Raft(why)))?;
     opened.store.set_awaits_repairs(true);
     let announcement = match &mode {
         StartMode::Bootstrap(bootstrap) => bootstrap.announcement().clone(),
