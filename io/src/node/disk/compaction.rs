@@ -135,7 +135,7 @@ impl LogCompactor {
         let purge_floor = purged.max(purgeable.must);
         let after_snapshot = sending.first_needed(purge_floor);
         let needed = after_snapshot.into_iter().chain(streams.first_needed(purge_floor));
-        let needed = needed.chain(self.needed_for_archive(purged).filter(|first| Some(*first) > purge_floor)).min();
+        let needed = needed.chain(self.needed_for_archive(purged, purge_floor)).min();
         let Some(up_to) = purgeable.up_to(needed).filter(|up_to| Some(*up_to) > purged) else { return Ok(None) };
         probe!("compaction: a purge that consensus has not done is requested again", requested == Some(up_to));
         let overtaken = sending.record_purge(up_to);
@@ -157,13 +157,17 @@ impl LogCompactor {
         Ok(Some(up_to))
     }
 
-    /// The first entry that is not archived. Every node keeps it, because any may become the leader. A node that has
-    /// yet to learn of it keeps what it has.
-    fn needed_for_archive(&self, purged: Option<u64>) -> Option<u64> {
+    /// The first entry after `purge_floor` that is kept for the archive. Every node keeps what is not archived, because
+    /// any may become the leader.
+    fn needed_for_archive(&self, purged: Option<u64>, purge_floor: Option<u64>) -> Option<u64> {
         self.ctx.config.backup.as_ref()?;
-        let first = lock(&self.ctx.archive_position).next_upload.unwrap_or(purged.map_or(0, |last| last + 1));
+        let next_upload = lock(&self.ctx.archive_position).next_upload;
+        let first = first_unarchived(next_upload, purged);
         let entries = self.ctx.store.applied().map_or(0, |last| last.index.saturating_sub(first));
-        (!ARCHIVER.kept_entries_max.is_exceeded_by(entries)).then_some(first)
+        if ARCHIVER.kept_entries_max.is_exceeded_by(entries) {
+            return None;
+        }
+        with_spare_entry(first, purge_floor)
     }
 
     /// Removes and logs the slow followers that have recovered.
@@ -193,6 +197,21 @@ impl LogCompactor {
     }
 }
 
+/// The first entry of this node's log that may not be archived. `next_upload` is only a lower bound: a leader that
+/// cannot list the bucket announces what it last heard, which may be less than this node has heard and purged.
+fn first_unarchived(next_upload: Option<u64>, purged: Option<u64>) -> u64 {
+    let first_in_log = purged.map_or(0, |last| last + 1);
+    next_upload.unwrap_or(0).max(first_in_log)
+}
+
+/// The first entry to keep so that `needed` outlasts a purge that is requested again, which takes one more entry.
+/// `None` if `needed` is purged anyway.
+fn with_spare_entry(needed: u64, purge_floor: Option<u64>) -> Option<u64> {
+    let first_possible = purge_floor.map_or(0, |last| last + 1);
+    let spare = needed.saturating_sub(1);
+    (needed >= first_possible).then_some(spare.max(first_possible))
+}
+
 /// Caps the log size on a small volume.
 fn within_volume(log_bytes: usize, volume_bytes: Option<u64>) -> usize {
     let part = volume_bytes.and_then(|bytes| usize::try_from(bytes / VOLUME_DIVISOR).ok());
@@ -204,4 +223,20 @@ fn by_default_the_log_takes_512_mib_or_a_quarter_of_its_volume() {
     let default = crate::CompactionConfig::default().log_bytes_max;
     let limits = [None, Some((2 << 30) + 4), Some((2 << 30) - 4)].map(|volume| within_volume(default, volume));
     assert_eq!(limits, [512 << 20, 512 << 20, (512 << 20) - 1]);
+}
+
+#[test]
+fn the_log_is_kept_from_one_entry_before_the_first_that_may_not_be_archived() {
+    for (next_upload, purged, must, kept, why) in [
+        (None, None, None, Some(0), "nothing is known or purged"),
+        (None, Some(20), None, Some(21), "nothing is known"),
+        (Some(5), Some(20), None, Some(21), "the leader's position is stale"),
+        (Some(21), Some(20), None, Some(21), "the spare entry is gone"),
+        (Some(50), Some(20), None, Some(49), "one entry is spare"),
+        (Some(50), Some(20), Some(49), Some(50), "the log has no room for a spare entry"),
+        (Some(50), Some(20), Some(50), None, "the log is too long"),
+    ] {
+        let first = first_unarchived(next_upload, purged);
+        assert_eq!(with_spare_entry(first, purged.max(must)), kept, "{why}");
+    }
 }
