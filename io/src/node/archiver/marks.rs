@@ -18,9 +18,19 @@ impl Archiver {
             let is_current = self.leaders.check_leader().is_ok() && applied >= committed;
             committed = self.ctx.log.committed().map_or(0, |last| last.index);
             committed = committed.max(self.ctx.leader_commit.load(Ordering::Relaxed));
+            self.request_corrupt_entries();
             self.observe(is_current.then(Runtime::wall_time)).await;
             self.release_marks();
             Runtime::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// A leader deletes a corrupt segment only when its entries are archived, even those that change nothing.
+    fn request_corrupt_entries(&self) {
+        if self.ctx.is_leader()
+            && let Some(last) = self.ctx.log.purgeable_for_repair().may
+        {
+            lock(&self.state).marks.request(last);
         }
     }
 

@@ -161,13 +161,21 @@ impl LogCompactor {
     /// any may become the leader.
     fn needed_for_archive(&self, purged: Option<u64>, purge_floor: Option<u64>) -> Option<u64> {
         self.ctx.config.backup.as_ref()?;
+        // Until a corrupt segment is deleted, the node cannot restart. Only the leader waits for the upload of its
+        // entries, which it requests. A follower could wait forever: entries that change nothing are not uploaded.
+        let is_corrupt = self.ctx.log.is_corrupt();
+        if is_corrupt && !self.ctx.is_leader() {
+            return None;
+        }
         let next_upload = lock(&self.ctx.archive_position).next_upload;
         let first = first_unarchived(next_upload, purged);
         let entries = self.ctx.store.applied().map_or(0, |last| last.index.saturating_sub(first));
         if ARCHIVER.kept_entries_max.is_exceeded_by(entries) {
             return None;
         }
-        with_spare_entry(first, purge_floor)
+        // A purge that is requested again takes one more entry. But a spare entry could keep a corrupt segment.
+        let spare_entries = if is_corrupt { 0 } else { 1 };
+        with_spare_entries(first, spare_entries, purge_floor)
     }
 
     /// Removes and logs the slow followers that have recovered.
@@ -204,11 +212,10 @@ fn first_unarchived(next_upload: Option<u64>, purged: Option<u64>) -> u64 {
     next_upload.unwrap_or(0).max(first_in_log)
 }
 
-/// The first entry to keep so that `needed` outlasts a purge that is requested again, which takes one more entry.
-/// `None` if `needed` is purged anyway.
-fn with_spare_entry(needed: u64, purge_floor: Option<u64>) -> Option<u64> {
+/// The first entry to keep for `needed` and up to `spare_entries` before it; `None` if `needed` is purged anyway.
+fn with_spare_entries(needed: u64, spare_entries: u64, purge_floor: Option<u64>) -> Option<u64> {
     let first_possible = purge_floor.map_or(0, |last| last + 1);
-    let spare = needed.saturating_sub(1);
+    let spare = needed.saturating_sub(spare_entries);
     (needed >= first_possible).then_some(spare.max(first_possible))
 }
 
@@ -237,6 +244,6 @@ fn the_log_is_kept_from_one_entry_before_the_first_that_may_not_be_archived() {
         (Some(50), Some(20), Some(50), None, "the log is too long"),
     ] {
         let first = first_unarchived(next_upload, purged);
-        assert_eq!(with_spare_entry(first, purged.max(must)), kept, "{why}");
+        assert_eq!(with_spare_entries(first, 1, purged.max(must)), kept, "{why}");
     }
 }

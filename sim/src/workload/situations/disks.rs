@@ -4,7 +4,7 @@ use quorate_sim::plan::{DiskFault, FaultSpec, Place, Rot, Victim, Workload};
 use quorate_sim::platform::FileClass;
 
 use super::{NODES, READY_MS, Situation, all_nodes, every};
-use crate::workload::features::Feature::{Backups, Rest};
+use crate::workload::features::Feature::{Archive, Backups, Rest};
 
 /// Disks fill while the logs hold more than the reserve, and clients ask for backups.
 pub(super) fn full_with_long_log(it: &mut Situation) {
@@ -151,6 +151,7 @@ pub(super) fn interrupted_rebuild(it: &mut Situation) {
 
 /// A running node's log is corrupted when it has several segments. The scrubber finds that while the store, whose
 /// commits are slow, lacks their entries, and the node may lose power. Or only the pass after the faults finds it.
+/// The archive may need the same entries.
 pub(super) fn corrupt_older_segment(it: &mut Situation) {
     const CORRUPT_MS: u64 = READY_MS + 800;
     it.plan.setup.segment_kib = 32;
@@ -177,6 +178,11 @@ pub(super) fn corrupt_older_segment(it: &mut Situation) {
         it.disk_fault(READY_MS, 3_000, DiskFault::SlowSyncs { victim, class: FileClass::Store, ms });
         let at_ms = SCRUB_MS + it.rng.between(100, 1_500);
         it.fault(at_ms, 100, FaultSpec::PowerLoss(victim));
+    } else if it.rng.chance(700) {
+        // The corrupt segment is then the newest, which has the last archived entry too.
+        let workload = Workload { padding_bytes: 0, ..it.plan.workload.clone() };
+        it.plan.setup.segment_kib = 128;
+        it.clients(&[Rest, Archive], workload);
     }
 }
 
