@@ -205,7 +205,10 @@ impl SimCluster {
         let peers = self.members.iter().filter(|peer| peer.live().is_some() && has_cluster(peer.machine.drive()));
         let peers = peers.map(|peer| peer.machine.node()).filter(|peer| *peer != original);
         let met_both = peers.filter_map(|peer| Some(contact(original, peer)?.max(contact(copy.node(), peer)?))).min();
-        met_both.unwrap_or_else(global_now) + FOUND_WITHIN_MS * 1_000_000
+        // A rejection takes several requests to one peer. The node asks its peers in turn, so a dead address of another
+        // peer delays each of them.
+        let delay_ms = if self.has_dead_addresses { BLANK_DISK_DELAY_MS } else { 0 };
+        met_both.unwrap_or_else(global_now) + (FOUND_WITHIN_MS + delay_ms) * 1_000_000
     }
 
     /// Checks that the rejection has happened by its deadline.

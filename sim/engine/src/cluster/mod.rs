@@ -161,6 +161,8 @@ pub struct SimCluster {
     canary: bool,
     /// Whether this is a maintenance run.
     is_maintenance: bool,
+    /// Whether the name of some node also has a dead address.
+    has_dead_addresses: bool,
 }
 
 impl SimCluster {
@@ -258,6 +260,7 @@ impl SimCluster {
             work_max: None,
             canary: plan.canary,
             is_maintenance: plan.maintenance().is_some(),
+            has_dead_addresses: !plan.setup.dead_addresses.is_empty(),
         }
     }
 
