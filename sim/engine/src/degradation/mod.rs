@@ -155,7 +155,16 @@ impl<S: Subject> Judge<'_, S> {
         if !self.conditions.can_commit(None) {
             self.cluster.monitor().reached("conditions under which no write can commit");
         }
-        self.check_health(&serving, term).await.map_err(|why| Violation::new(HEALTH_MATCHES_PROGRESS, why, []))
+        let mut checked = self.check_health(&serving, term).await;
+        if checked.is_err() && self.term() == term {
+            // A leader that hands over stops serving before any term rises, on slow disks for seconds. Only if that
+            // has happened is the check repeated, under its successor.
+            let serving = self.await_service().await?;
+            if self.term() != term {
+                checked = self.check_health(&serving, self.term()).await;
+            }
+        }
+        checked.map_err(|why| Violation::new(HEALTH_MATCHES_PROGRESS, why, []))
     }
 
     /// The highest term that any node has had.
