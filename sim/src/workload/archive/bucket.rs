@@ -77,8 +77,9 @@ impl SimBucket {
             page_objects_max: rng.skewed(1, 1_000) as usize,
             piece_bytes: rng.skewed(100, 100_000) as usize,
         };
-        // Either beyond the cluster's log, or an entry that it has with another content.
-        let lost_history = rng.chance(100).then(|| if rng.chance(500) { 1_000_000 } else { 1 });
+        // Either beyond the cluster's log, or an entry that it has with another content. A cluster that starts with
+        // existing data has entry 1 only in a snapshot.
+        let lost_history = rng.chance(100).then(|| if rng.chance(500) { 1_000_000 } else { 2 });
         Self(Arc::new(Mutex::new(BucketState {
             objects: BTreeMap::new(),
             changes: Vec::new(),
