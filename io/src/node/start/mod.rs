@@ -175,7 +175,7 @@ async fn run_startup(
             Ok(assembled) => assembled,
             Err(error) => {
                 resources.release().await;
-                // The disk may fail only while the log and the store are closed, so the cause is determined after that.
+                // The disk may not fail until the log and the store are closed, so the cause is determined after that.
                 let error = match error {
                     StartError::Consensus(StopError::Raft(why)) => {
                         StartError::Consensus(stop_cause(&config.storage, &log, &store, &why))
