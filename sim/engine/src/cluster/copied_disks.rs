@@ -7,7 +7,7 @@ use quorate_core::disk::Wake;
 use super::SimCluster;
 use crate::fault_model::{DiskOrigin, has_cluster};
 use crate::monitor::{LogReach, ProcessId};
-use crate::plan::{BLANK_DISK_DELAY_MS, DISPLACED_WITHIN_MS, FOUND_WITHIN_MS};
+use crate::plan::{DEAD_ADDRESS_DELAY_MS, DISPLACED_WITHIN_MS, FOUND_WITHIN_MS};
 use crate::platform::{Drive, FileClass, Snapshot, global_now};
 use crate::process::LiveNode;
 use crate::property::COPIES_ARE_REJECTED;
@@ -187,7 +187,7 @@ impl SimCluster {
     pub(crate) fn rejection_due_ns(&self, rejection: &DueRejection) -> u64 {
         let is_restored = matches!(rejection.kind, RejectionReason::Restored { .. });
         if is_restored && !has_cluster(self.members[rejection.index].machine.drive()) {
-            return rejection.due_ns + BLANK_DISK_DELAY_MS * 1_000_000;
+            return rejection.due_ns + DEAD_ADDRESS_DELAY_MS * 1_000_000;
         }
         let RejectionReason::Copied { foreign, was_admitted, .. } = rejection.kind else {
             return rejection.due_ns;
@@ -207,7 +207,7 @@ impl SimCluster {
         let met_both = peers.filter_map(|peer| Some(contact(original, peer)?.max(contact(copy.node(), peer)?))).min();
         // A rejection takes several requests to one peer. The node asks its peers in turn, so a dead address of another
         // peer delays each of them.
-        let delay_ms = if self.has_dead_addresses { BLANK_DISK_DELAY_MS } else { 0 };
+        let delay_ms = if self.has_dead_addresses { DEAD_ADDRESS_DELAY_MS } else { 0 };
         met_both.unwrap_or_else(global_now) + (FOUND_WITHIN_MS + delay_ms) * 1_000_000
     }
 

@@ -18,9 +18,9 @@ pub const FOUND_WITHIN_MS: u64 = 3_000;
 /// How long a node may run after its copy has taken over its address in the membership. Only then can the peers probe
 /// the copy. The node needs up to three rounds of pings: one in flight, one that starts a probe, one for the result.
 pub(crate) const DISPLACED_WITHIN_MS: u64 = 6_000;
-/// The additional time until a node is rejected whose disk is from before its admission. It serves nothing, and may ask
-/// dead addresses before it reaches a peer.
-pub(crate) const BLANK_DISK_DELAY_MS: u64 = 3_000;
+/// The additional time until a node is rejected whose disk was restored or copied from before its admission. It serves
+/// nothing, and may ask dead addresses before it reaches a peer.
+pub(crate) const DEAD_ADDRESS_DELAY_MS: u64 = 3_000;
 
 /// An operator mistake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -211,12 +211,13 @@ fn draw_one(rng: &mut SplitMix, nodes: u32, heal_ms: u64, memory: bool) -> Drawn
     drawn
 }
 
-/// If both start at the same time, the copy may displace the node, whose rejection is then due later. A run that is
-/// long enough stays quiet until then.
+/// The rejection is due later if the node was not admitted yet, or if both start at the same time and the copy
+/// displaces the node. A run that is long enough stays quiet until then.
 fn copy(rng: &mut SplitMix, drawn: &mut DrawnMistakes, node: u32, last: u64) {
     let first = SETTLED_MS + FAULT_FREE_MS;
     let running = rng.chance(500);
-    let extension = if !running && first + DISPLACED_WITHIN_MS <= last { DISPLACED_WITHIN_MS } else { 0 };
+    let delay = if running { DEAD_ADDRESS_DELAY_MS } else { DISPLACED_WITHIN_MS };
+    let extension = if first + delay <= last { delay } else { 0 };
     let at = rng.between(first, last - extension);
     drawn.add(at..at + FOUND_WITHIN_MS, FaultSpec::Mistake(Mistake::Copy { node, running }));
     drawn.quiet = at - FAULT_FREE_MS..at + FOUND_WITHIN_MS + extension + 1;
@@ -228,7 +229,7 @@ fn copy(rng: &mut SplitMix, drawn: &mut DrawnMistakes, node: u32, last: u64) {
 /// enough stays quiet until then.
 fn restore(rng: &mut SplitMix, drawn: &mut DrawnMistakes, (node, other): (u32, u32), last: u64) {
     let first = SETTLED_MS + FAULT_FREE_MS;
-    let extension = if first + 500 + BLANK_DISK_DELAY_MS <= last { BLANK_DISK_DELAY_MS } else { 0 };
+    let extension = if first + 500 + DEAD_ADDRESS_DELAY_MS <= last { DEAD_ADDRESS_DELAY_MS } else { 0 };
     let last = last - extension;
     let taken = rng.between(first, last - 500);
     let back = rng.between(taken + 500, last.min(taken + 5_000));
@@ -300,9 +301,10 @@ mod tests {
                 assert!(!(seed % 10 == 0 && mistake.needs_disks()), "{mistake:?}");
                 let ends = fault.at_ms + fault.for_ms;
                 let found = match mistake {
-                    Mistake::Restore { .. } if heal_ms >= 8_000 => ends + FOUND_WITHIN_MS + BLANK_DISK_DELAY_MS,
+                    Mistake::Restore { .. } if heal_ms >= 8_000 => ends + FOUND_WITHIN_MS + DEAD_ADDRESS_DELAY_MS,
                     Mistake::Restore { .. } | Mistake::Clone { .. } => ends + FOUND_WITHIN_MS,
                     Mistake::Copy { running: false, .. } if heal_ms >= 10_500 => ends + DISPLACED_WITHIN_MS,
+                    Mistake::Copy { running: true, .. } if heal_ms >= 7_500 => ends + DEAD_ADDRESS_DELAY_MS,
                     _ => ends,
                 };
                 assert!(found <= heal_ms, "{mistake:?} {found} {heal_ms}");

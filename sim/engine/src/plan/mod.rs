@@ -48,7 +48,7 @@ pub use degradation::{Condition, Degradation, LeaderLoss, Role};
 pub use disk::{DiskFault, Place, Rot};
 pub use maintenance::Maintenance;
 pub use member::MemberFault;
-pub(crate) use mistake::{BLANK_DISK_DELAY_MS, DISPLACED_WITHIN_MS};
+pub(crate) use mistake::{DEAD_ADDRESS_DELAY_MS, DISPLACED_WITHIN_MS};
 pub use mistake::{FOUND_WITHIN_MS, Mistake};
 pub use remote_client::ClientFault;
 pub(crate) use remote_client::remote_client_name;
