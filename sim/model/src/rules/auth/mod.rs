@@ -54,9 +54,9 @@ pub(super) const GOALS: &[Goal] = &[
 ];
 
 /// These follow from the request and the node alone, so they may precede authorization.
-const EARLY_REJECTIONS: [Rejection; 8] = {
+const EARLY_REJECTIONS: [Rejection; 9] = {
     use Rejection::*;
-    [EmptyKey, KeyTooLong, TtlTooLarge, NoLeaderKey, TooManyOps, TooLarge, BadHash, UnsupportedVersion]
+    [Malformed, EmptyKey, KeyTooLong, TtlTooLarge, NoLeaderKey, TooManyOps, TooLarge, BadHash, UnsupportedVersion]
 };
 
 /// Before this machine version, a node authorizes a renewal before it proposes it.

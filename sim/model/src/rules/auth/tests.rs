@@ -2,6 +2,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::api::auth::{Access, AuthResponse, NewPassword};
+use crate::api::settings::Limits;
 use crate::api::{KeyRange, Response};
 use crate::testing::{TestRun, get, put};
 
@@ -41,6 +42,16 @@ fn a_request_is_served_exactly_with_its_permissions() {
             Credential::Password(ANN);
         assert_eq!(served.violated(), (!is_permitted).then_some(NEEDS_PERMISSION));
         assert_eq!(denied.violated(), is_permitted.then_some(HAS_A_REASON));
+    }
+}
+
+#[test]
+fn only_a_malformed_request_may_be_rejected_as_such_before_authorization() {
+    for (txn_ops_max, is_malformed) in [(0, true), (9, false)] {
+        let mut run = with_ann();
+        let request = Request::Settings(Limits { txn_ops_max, ..Limits::default() }.into());
+        run.call_with(request, Outcome::Rejected(Rejection::Malformed)).credential = Credential::Password(ANN);
+        assert_eq!(run.violated().is_none(), is_malformed);
     }
 }
 
