@@ -163,6 +163,14 @@ impl Conditions {
         self.in_quorums(|node| is_capable(&self.nodes[&node]), |a, b| self.are_close(a, b))
     }
 
+    /// The nodes of [`Self::must_serve`] that can reach this leader, which may be outside every promised quorum. A node
+    /// cannot adapt its timeouts to a round trip that outlasts a ping, so it is excused if another node has to serve.
+    pub(super) fn must_serve_under(&self, leader: u32) -> Vec<u32> {
+        let connected = self.must_serve().into_iter().filter(|node| self.are_connected(*node, leader));
+        let (near, far): (Vec<u32>, Vec<u32>) = connected.partition(|node| self.are_within_ping(*node, leader));
+        if near.is_empty() { far } else { near }
+    }
+
     /// Whether a write could commit at any latency, if the node `stopped` were stopped.
     pub(super) fn can_commit(&self, stopped: Option<u32>) -> bool {
         let can_sync = |node| Some(node) != stopped && !self.nodes[&node].is_hung;

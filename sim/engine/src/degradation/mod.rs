@@ -172,8 +172,7 @@ impl<S: Subject> Judge<'_, S> {
         self.cluster.monitor().stats().terms
     }
 
-    /// If a quorum must serve, waits for a new write and a new read through each of its nodes that can reach the
-    /// leader, and returns those nodes.
+    /// If a quorum must serve, waits for a new write and a new read through its nodes, and returns those that served.
     async fn await_service(&self) -> Result<Vec<u32>, Violation> {
         let quorum = self.conditions.must_serve();
         if quorum.is_empty() {
@@ -185,8 +184,7 @@ impl<S: Subject> Judge<'_, S> {
         let deadline_ns = after(within);
         loop {
             let leader = leader_of(self.cluster);
-            let reaches_leader = |node: &u32| leader.is_some_and(|it| self.conditions.are_connected(*node, it));
-            let expected: Vec<u32> = quorum.iter().copied().filter(reaches_leader).collect();
+            let expected = leader.map_or_default(|leader| self.conditions.must_serve_under(leader));
             let missing = expected.iter().find_map(|node| Some((node, self.load.missing(*node, since_ns)?)));
             let what = match missing {
                 None if !expected.is_empty() => return Ok(expected),
