@@ -20,7 +20,7 @@ const REJECTING: [&str; 3] = ["rejection.", "apply.idempotency_records_max", "ap
 const SLOWING: [&str; 2] = ["apply.sweep_keys_max", "apply.compaction_tick_"];
 
 /// The links of a single region.
-const SMALL_SOCKETS_LATENCY_US_MAX: u64 = 5_000;
+const REGION_LATENCY_US_MAX: u64 = 5_000;
 
 const QUEUE_FRAMES: &str = "config.queue_frames_max";
 /// More than the largest windows, and than all forwarded writes. Only a situation sets a shorter queue.
@@ -31,6 +31,8 @@ const HEAVY_TIMEOUT: &str = "rejection.heavy_timeout";
 const FINAL_HEAVY_WRITES: u64 = 8;
 /// The longest stalls of the two syncs of a commit.
 const STALLS_MS: u64 = 400;
+
+const WRITES_IN_FLIGHT: &str = "config.writes_in_flight_max";
 
 const CHUNK_BYTES: &str = "snapshot.chunk_bytes";
 /// The start of its drawn range.
@@ -87,7 +89,7 @@ pub fn adapt(plan: &mut RunPlan, program_bytes: u64) {
         // Such a run requires that every request succeeds before its client gives up.
         plan.knobs.retain(|name, _| !REJECTING.iter().chain(&SLOWING).any(|start| name.starts_with(start)));
     }
-    if plan.setup.latency_us > SMALL_SOCKETS_LATENCY_US_MAX {
+    if plan.setup.latency_us > REGION_LATENCY_US_MAX {
         // Each write would wait for the previous one to arrive, which multiplies the round trips.
         plan.knobs.remove("config.socket_bytes");
     }
@@ -99,6 +101,16 @@ pub fn adapt(plan: &mut RunPlan, program_bytes: u64) {
     if let Some(drawn) = plan.knobs.get(CHUNK_BYTES).copied().or(has_slow_link.then_some(0)) {
         plan.knobs.insert(CHUNK_BYTES.to_owned(), chunk_bytes_min(plan, program_bytes).max(drawn));
     }
+}
+
+/// Whether a node admits only one write at a time.
+pub fn has_serial_writes(plan: &RunPlan) -> bool {
+    value(plan, WRITES_IN_FLIGHT) == 1
+}
+
+/// Whether the cluster commits so few writes per second that even the clients after the faults can overload it.
+pub fn is_easily_overloaded(plan: &RunPlan) -> bool {
+    has_serial_writes(plan) && plan.setup.latency_us > REGION_LATENCY_US_MAX
 }
 
 /// The shortest wait for other heavy writes that rejects no request after the faults. With a small work budget, even

@@ -28,7 +28,7 @@ mod thresholds;
 use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
-use model::call::Call;
+use model::call::{Call, Outcome};
 use model::coverage::{Coverage, Goal, PROBE};
 use model::environment::Environment;
 use model::raft::Raft;
@@ -56,6 +56,7 @@ use self::server::Server;
 use self::tasks::{Draw, Memory};
 use self::thresholds::Thresholds;
 use crate::applications::{self, Program, ProgramSpec, library};
+use crate::knobs;
 
 /// The situations that a sweep of the mixed workload must reach.
 pub fn goals() -> Vec<Goal> {
@@ -349,8 +350,10 @@ impl Setup {
         for call in &mut calls {
             environment.node(call.node).fill_in(&mut call.request);
         }
+        let is_easily_overloaded = knobs::is_easily_overloaded(&self.plan);
         for call in &mut calls {
             call.is_after_faults &= !log.cluster.has_late_failure;
+            call.is_after_faults &= !(is_easily_overloaded && has_timed_out_in_queue(call));
         }
         let mut coverage = Coverage::default();
         let migration = self.migration();
@@ -382,4 +385,10 @@ fn calls_of(history: &[Operation<Op, OpResult>]) -> Vec<Call> {
         calls.extend(op.log.calls().iter().map(|call| Call { operation, ..call.clone() }));
     }
     calls
+}
+
+/// Whether a call was not applied after it had waited for about the request timeout of a simulated node, which is 3 s.
+fn has_timed_out_in_queue(call: &Call) -> bool {
+    const WAITED_NS_MIN: u64 = 2_500_000_000;
+    call.outcome == Outcome::NotApplied && call.completed_ns - call.sent_ns >= WAITED_NS_MIN
 }

@@ -80,8 +80,7 @@ pub(super) fn draw_ttl(actor: &Actor) -> Duration {
     let plan = &actor.records().plan;
     let latency = Duration::from_micros(plan.setup.latency_us);
     // If a node makes one write at a time, each renewal first waits for the waiter's other write.
-    let is_serial = knobs::value(plan, "config.writes_in_flight_max") == 1;
-    let writes_per_renewal = if is_serial { 2 } else { 1 };
+    let writes_per_renewal = if knobs::has_serial_writes(plan) { 2 } else { 1 };
     Duration::from_secs(1 + (writes_per_renewal * LATENCIES_PER_TTL * latency).as_secs() + actor.below(2))
 }
 
