@@ -184,7 +184,7 @@ impl<S: Subject> Judge<'_, S> {
         let deadline_ns = after(within);
         loop {
             let leader = leader_of(self.cluster);
-            let expected = leader.map_or_default(|leader| self.conditions.must_serve_under(leader));
+            let expected = leader.map(|leader| self.conditions.must_serve_under(leader)).unwrap_or_default();
             let missing = expected.iter().find_map(|node| Some((node, self.load.missing(*node, since_ns)?)));
             let what = match missing {
                 None if !expected.is_empty() => return Ok(expected),
