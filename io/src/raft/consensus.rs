@@ -533,6 +533,10 @@ impl RaftProgress {
         self.0.last_log_index
     }
 
+    pub(crate) fn commit_index(&self) -> Option<u64> {
+        self.0.local_committed.as_ref().map(|id| id.index)
+    }
+
     /// The last index of the newest snapshot.
     pub(crate) fn snapshot(&self) -> Option<u64> {
         self.0.snapshot.as_ref().map(|id| id.index)

@@ -1,4 +1,4 @@
-//! An operator's actions on three nodes under load, whose syncs take far longer than an election timeout.
+//! Changes of the leader and of members on three nodes under load, whose syncs take far longer than an election timeout.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,6 +52,24 @@ fn a_stopping_leader_is_replaced_in_one_election() {
 }
 
 #[test]
+fn a_leader_behind_a_firewall_hands_over_under_steady_writes() {
+    for seed in 0..SEEDS {
+        run(seed, move || async move {
+            let cluster = SlowCluster::start(seed).await;
+            let leader = cluster.leader().await;
+            let term = cluster.term(leader);
+            // These writes overlap, so no follower ever has the whole log.
+            for _ in 0..20 {
+                drop(cluster.machines[leader].spawn(keep_writing(cluster.nodes[leader].clone())));
+                SimRuntime::sleep(Duration::from_millis(70)).await;
+            }
+            cluster.block_inbound_connections(leader);
+            cluster.leader_after(term).await;
+        });
+    }
+}
+
+#[test]
 fn the_leader_can_fail_as_soon_as_a_replacement_is_ready() {
     for seed in 0..SEEDS {
         run(seed, move || async move {
@@ -85,6 +103,7 @@ impl StateMachine for Register {
 
 struct SlowCluster {
     seed: u64,
+    world: World,
     machines: Vec<Machine>,
     nodes: Vec<Node<SimPlatform>>,
 }
@@ -98,7 +117,7 @@ impl SlowCluster {
         let machines: Vec<_> = (0..NODES).map(|index| world.machine(&name(index))).collect();
         let booting = machines.iter().enumerate().map(|(index, machine)| boot(machine, index));
         let nodes = futures_util::future::join_all(booting).await;
-        let cluster = Self { seed, machines, nodes };
+        let cluster = Self { seed, world, machines, nodes };
         for index in 0..NODES {
             cluster.await_ready(index).await;
         }
@@ -112,6 +131,14 @@ impl SlowCluster {
     {
         let task = self.machines[index].spawn(action(self.nodes[index].clone()));
         task.expect("it runs").await.expect("nobody kills it meanwhile")
+    }
+
+    fn block_inbound_connections(&self, index: usize) {
+        let target = self.machines[index].node();
+        for other in self.machines.iter().map(Machine::node).filter(|node| *node != target) {
+            self.world.network().refuse(other, target);
+            self.world.network().reset(other, target);
+        }
     }
 
     fn term(&self, index: usize) -> u64 {

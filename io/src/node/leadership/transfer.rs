@@ -28,17 +28,21 @@ impl LeaderState {
     }
 
     /// Transfers leadership because this node is unfit to lead, for example with a full disk, to a voter that
-    /// `is_better`. The target must have the whole log: any other voter would reject the transfer, leaving the cluster
-    /// leaderless until an election.
+    /// `is_better`. The target must keep up with the log: it takes over only once it has every entry, and the cluster
+    /// accepts no writes until then.
     pub(crate) async fn step_down(&self, is_better: impl Fn(&PeerState) -> bool) {
         let is_fit = |peer: &PeerState| peer.reachable && !peer.disk_full && is_better(peer);
-        let eligible = |_: &NodeId, peer: &PeerState, caught_up: bool| is_fit(peer) && caught_up;
-        // Under load, a follower has the whole log only intermittently.
+        let is_ready = |_: &NodeId, peer: &PeerState, caught_up: bool| is_fit(peer) && caught_up;
+        let committed = self.ctx.consensus.progress().commit_index();
+        // A voter with the whole log takes over at once, so it is worth a short wait.
         let until = Moment::now() + LEADERSHIP.transfer_timeout.get() / 2;
-        while self.pick_transferee(eligible).is_none() && self.ctx.is_leader() && Moment::now() < until {
+        while self.pick_transferee(is_ready).is_none() && self.ctx.is_leader() && Moment::now() < until {
             Runtime::sleep(POLL_INTERVAL).await;
         }
-        self.transfer_to_best(eligible).await;
+        // Under steady load an entry is always in flight, and no voter has the whole log until writes stop.
+        let progress = self.ctx.consensus.progress();
+        let keeps_up = |id: &NodeId, peer: &PeerState| can_write(peer) && progress.matched(*id) >= committed;
+        self.transfer_to_best(|id, peer, caught_up| is_fit(peer) && (caught_up || keeps_up(id, peer))).await;
     }
 
     /// The eligible voter with a working disk, the longest log and the highest priority; `None` if there is none, or if
@@ -56,9 +60,6 @@ impl LeaderState {
         let peer = |id: &NodeId| peers.get(id).unwrap_or(&unknown);
         let eligible = |id: &NodeId| eligible(id, peer(id), progress.matched(*id) >= last);
         let voters = members.voters().filter(|id| *id != own && eligible(id));
-        let can_write = |peer: &PeerState| {
-            !peer.disk_full && peer.disk.is_none_or(|disk| disk.expected() <= LEADERSHIP.sync_latency_max.get())
-        };
         voters.max_by_key(|id| (can_write(peer(id)), progress.matched(*id), peer(id).leader_priority))
     }
 
@@ -130,4 +131,9 @@ impl LeaderState {
             probe!("leadership: the best transferee has just stopped");
         }
     }
+}
+
+/// Whether the peer's disk has space, and is not stalled.
+fn can_write(peer: &PeerState) -> bool {
+    !peer.disk_full && peer.disk.is_none_or(|disk| disk.expected() <= LEADERSHIP.sync_latency_max.get())
 }
