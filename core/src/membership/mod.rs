@@ -37,7 +37,7 @@ use crate::wire::{MemberErrorKind, MembershipError};
 #[allow(deprecated)]
 pub use crate::compat::membership::*;
 
-/// A learner has caught up when it lacks at most this many entries.
+/// A learner has caught up when it lacks at most this many committed entries.
 pub const CAUGHT_UP_ENTRIES: u64 = MEMBERSHIP.caught_up_entries.default;
 
 /// As [`Member::replaces`] of a request to join: the node asks to replace the voter with its name, whose id it has lost
@@ -51,7 +51,8 @@ pub struct MemberProgress {
     pub reachable: bool,
     /// Whether the member's disk is full: it then accepts no command, and no entry after one.
     pub disk_full: bool,
-    /// How many entries the member lags behind the leader; `None` if not known yet.
+    /// How many entries the member lags behind the leader; `None` if not known yet. A node counts only committed
+    /// entries, but reports 0 only for a member with the whole log.
     pub behind: Option<u64>,
 }
 

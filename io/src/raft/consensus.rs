@@ -557,6 +557,12 @@ impl RaftProgress {
         self.0.replication.as_ref()?.get(&follower)?.as_ref().map(|id| id.index)
     }
 
+    /// How many committed entries a follower lacks. Under load, even the fastest one lacks those that are in flight.
+    pub(crate) fn committed_lag(&self, follower: NodeId) -> Option<u64> {
+        let matched = self.matched(follower)?;
+        Some(self.commit_index().unwrap_or(0).saturating_sub(matched))
+    }
+
     /// When the last request that a follower acknowledged was sent.
     pub(crate) fn last_acked(&self, follower: NodeId) -> Option<Moment> {
         self.0.heartbeat.as_ref()?.get(&follower)?.as_deref().copied()

@@ -14,6 +14,8 @@ use quorate_sim::{SplitMix, Trace};
 
 const NODES: usize = 3;
 const SEEDS: u64 = 6;
+/// Writes per second. With syncs of 500 ms, more are in flight than a member may lack when it has caught up.
+const HIGH_RATE: u32 = 1_000;
 /// A run that takes longer is stuck.
 const RUN_NS_MAX: u64 = 300_000_000_000;
 
@@ -58,15 +60,49 @@ fn a_leader_behind_a_firewall_hands_over_under_steady_writes() {
             let cluster = SlowCluster::start(seed).await;
             let leader = cluster.leader().await;
             let term = cluster.term(leader);
-            // These writes overlap, so no follower ever has the whole log.
-            for _ in 0..20 {
-                drop(cluster.machines[leader].spawn(keep_writing(cluster.nodes[leader].clone())));
-                SimRuntime::sleep(Duration::from_millis(70)).await;
-            }
+            cluster.add_steady_writes(leader, 20).await;
             cluster.block_inbound_connections(leader);
-            cluster.leader_after(term).await;
+            assert_ne!(cluster.leader_after(term).await, leader, "seed {seed}");
         });
     }
+}
+
+#[test]
+fn a_leader_behind_a_firewall_stays_if_no_other_node_can_be_elected() {
+    run(0, || async {
+        let cluster = SlowCluster::start(0).await;
+        let leader = cluster.leader().await;
+        let term = cluster.term(leader);
+        cluster.add_steady_writes(leader, 20).await;
+        cluster.machines[(leader + 1) % NODES].kill();
+        cluster.block_inbound_connections(leader);
+        SimRuntime::sleep(Duration::from_secs(30)).await;
+        assert_eq!((cluster.leader().await, cluster.term(leader)), (leader, term));
+    });
+}
+
+#[test]
+fn a_transfer_succeeds_with_many_writes_in_flight() {
+    run(1, || async {
+        let cluster = SlowCluster::start(1).await;
+        let leader = cluster.leader().await;
+        cluster.add_steady_writes(leader, HIGH_RATE).await;
+        let successor = cluster.on(leader, async |node| node.transfer_leadership(None).await).await;
+        successor.expect("a voter has the committed entries");
+    });
+}
+
+#[test]
+fn a_replacement_becomes_a_voter_with_many_writes_in_flight() {
+    run(1, || async {
+        let mut cluster = SlowCluster::start(1).await;
+        let leader = cluster.leader().await;
+        let lost = (leader + 1) % NODES;
+        cluster.remove(lost).await;
+        cluster.add_steady_writes(leader, HIGH_RATE).await;
+        cluster.nodes[lost] = boot(&cluster.machines[lost], lost).await;
+        cluster.await_ready(lost).await;
+    });
 }
 
 #[test]
@@ -76,12 +112,7 @@ fn the_leader_can_fail_as_soon_as_a_replacement_is_ready() {
             let mut cluster = SlowCluster::start(seed).await;
             let leader = cluster.leader().await;
             let lost = (leader + 1) % NODES;
-            cluster.machines[lost].wipe();
-            // On the slowest disks the request times out, but the change continues.
-            let removal = cluster.on(leader, async move |node| node.remove_member(&name(lost), false).await).await;
-            while cluster.nodes[leader].cluster().nodes.len() == NODES {
-                cluster.wait(&format!("the member is not removed: {removal:?}")).await;
-            }
+            cluster.remove(lost).await;
             cluster.nodes[lost] = boot(&cluster.machines[lost], lost).await;
             cluster.await_ready(lost).await;
             let leader = cluster.leader().await;
@@ -131,6 +162,30 @@ impl SlowCluster {
     {
         let task = self.machines[index].spawn(action(self.nodes[index].clone()));
         task.expect("it runs").await.expect("nobody kills it meanwhile")
+    }
+
+    /// Wipes a follower's disk, and removes its member.
+    async fn remove(&self, lost: usize) {
+        let leader = self.leader().await;
+        self.machines[lost].wipe();
+        // On the slowest disks the request times out, but the change continues.
+        let removal = self.on(leader, async move |node| node.remove_member(&name(lost), false).await).await;
+        while self.nodes[leader].cluster().nodes.len() == NODES {
+            self.wait(&format!("the member is not removed: {removal:?}")).await;
+        }
+    }
+
+    /// Starts writes without waiting for their responses, so no follower ever has the whole log.
+    async fn add_steady_writes(&self, index: usize, per_second: u32) {
+        let node = self.nodes[index].clone();
+        drop(self.machines[index].spawn(async move {
+            loop {
+                let node = node.clone();
+                drop(SimRuntime::spawn(async move { drop(node.write(Bytes::from_static(b"load")).await) }));
+                SimRuntime::sleep(Duration::from_secs(1) / per_second).await;
+            }
+        }));
+        SimRuntime::sleep(Duration::from_secs(2)).await;
     }
 
     fn block_inbound_connections(&self, index: usize) {

@@ -58,10 +58,8 @@ impl LeaderState {
         }
         let latency_max = self.tracker.leading_latency()?.max(SLOW_SYNC);
         let progress = self.ctx.consensus.progress();
-        let has_caught_up = |id: NodeId| {
-            let lag = progress.matched(id).zip(progress.last_index()).map(|(own, last)| last.saturating_sub(own));
-            lag.is_some_and(|lag| lag <= MEMBERSHIP.caught_up_entries.get())
-        };
+        let has_caught_up =
+            |id: NodeId| progress.committed_lag(id).is_some_and(|lag| lag <= MEMBERSHIP.caught_up_entries.get());
         // A voter that the next leader does not reach would stop serving.
         let reachable_voters = self.tracker.reachable_voters();
         let is_healthy = |peer: &PeerState| {

@@ -31,7 +31,7 @@ impl LeaderState {
     /// `is_better`. The target must keep up with the log: it takes over only once it has every entry, and the cluster
     /// accepts no writes until then.
     pub(crate) async fn step_down(&self, is_better: impl Fn(&PeerState) -> bool) {
-        let is_fit = |peer: &PeerState| peer.reachable && !peer.disk_full && is_better(peer);
+        let is_fit = |peer: &PeerState| peer.reachable && peer.reaches_quorum() && !peer.disk_full && is_better(peer);
         let is_ready = |_: &NodeId, peer: &PeerState, caught_up: bool| is_fit(peer) && caught_up;
         let committed = self.ctx.consensus.progress().commit_index();
         // A voter with the whole log takes over at once, so it is worth a short wait.
@@ -41,7 +41,8 @@ impl LeaderState {
         }
         // Under steady load an entry is always in flight, and no voter has the whole log until writes stop.
         let progress = self.ctx.consensus.progress();
-        let keeps_up = |id: &NodeId, peer: &PeerState| can_write(peer) && progress.matched(*id) >= committed;
+        let may_hang = |peer: &PeerState| peer.disk.is_some_and(|disk| disk.is_overdue());
+        let keeps_up = |id: &NodeId, peer: &PeerState| !may_hang(peer) && progress.matched(*id) >= committed;
         self.transfer_to_best(|id, peer, caught_up| is_fit(peer) && (caught_up || keeps_up(id, peer))).await;
     }
 
@@ -60,10 +61,13 @@ impl LeaderState {
         let peer = |id: &NodeId| peers.get(id).unwrap_or(&unknown);
         let eligible = |id: &NodeId| eligible(id, peer(id), progress.matched(*id) >= last);
         let voters = members.voters().filter(|id| *id != own && eligible(id));
+        let can_write = |peer: &PeerState| {
+            !peer.disk_full && peer.disk.is_none_or(|disk| disk.expected() <= LEADERSHIP.sync_latency_max.get())
+        };
         voters.max_by_key(|id| (can_write(peer(id)), progress.matched(*id), peer(id).leader_priority))
     }
 
-    /// Retries the transfer to `next`, which may still lack an entry, until this node no longer leads. If `next` does
+    /// Retries the transfer to `next`, which may still lack entries, until this node no longer leads. If `next` does
     /// not take over, this leader accepts no more writes, and the cluster holds an election, in which it campaigns too.
     /// Returns whether the timeout expired.
     pub(crate) async fn transfer_to(&self, next: NodeId, timeout: Duration) -> bool {
@@ -131,9 +135,4 @@ impl LeaderState {
             probe!("leadership: the best transferee has just stopped");
         }
     }
-}
-
-/// Whether the peer's disk has space, and is not stalled.
-fn can_write(peer: &PeerState) -> bool {
-    !peer.disk_full && peer.disk.is_none_or(|disk| disk.expected() <= LEADERSHIP.sync_latency_max.get())
 }

@@ -207,14 +207,15 @@ impl MemberChanges {
         if !progress.replicates() {
             return None;
         }
-        let last = progress.last_index().map_or(0, |index| index + 1);
         let state = |id: NodeId| {
             let disk_full = full.contains(&id);
             if id == own {
                 return MemberProgress { reachable: true, disk_full, behind: Some(0) };
             }
             let reachable = progress.last_acked(id).is_some_and(|at| now.saturating_duration_since(at) <= silence_max);
-            let behind = progress.matched(id).map(|matched| last.saturating_sub(matched + 1));
+            // Only a member with the whole log is 0 entries behind.
+            let lag_min = u64::from(progress.matched(id) < progress.last_index());
+            let behind = progress.committed_lag(id).map(|lag| lag.max(lag_min));
             MemberProgress { reachable, disk_full, behind }
         };
         let members = progress.members();
@@ -361,7 +362,8 @@ impl MemberChanges {
             self.peers.tracker.record_chosen_term(self.ctx.consensus.progress().term());
             return Ok(AttemptResult::Done(MemberDone { cluster, node: own, at }));
         }
-        let name = to.unwrap_or_default();
+        let best_name = seen.membership.members.get(&next).map(|member| member.name.as_str());
+        let name = to.or(best_name).unwrap_or_default();
         if !seen.membership.is_voter(next) {
             return Err(rejected(Conflict, format!("{name:?} is a learner: promote it first")));
         }

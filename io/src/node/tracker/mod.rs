@@ -28,6 +28,8 @@ use missing::{Absence, AbsenceEvent};
 pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a live member may take to respond.
 pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(1);
+/// The leading latency that a node announces if it reaches no quorum.
+const NO_QUORUM_US: u64 = u64::MAX;
 
 /// The state of the members, and of the configured peers that are not members.
 pub(crate) struct PeerTracker {
@@ -113,6 +115,11 @@ impl PeerState {
         }
     }
 
+    /// Whether the member can connect to a quorum, which it needs to win an election. True for an older version.
+    pub(crate) fn reaches_quorum(&self) -> bool {
+        self.leading_latency < Duration::from_micros(NO_QUORUM_US)
+    }
+
     /// The member has responded, or has sent a ping itself.
     pub(crate) fn record_contact(&mut self) {
         self.missed_pings = 0;
@@ -173,7 +180,7 @@ impl PeerTracker {
             sync_us: disk.map(|disk| micros(disk.sync)),
             sync_wait_us: disk.map_or(0, |disk| micros(disk.waiting)),
             is_disk_stalled: disk.is_some_and(|disk| disk.is_stalled),
-            leading_latency_us: self.leading_latency().map_or(u64::MAX, micros),
+            leading_latency_us: self.leading_latency().map_or(NO_QUORUM_US, micros),
             promise_ms: Some(self.ctx.config.timing.election_timeout_max_ms()),
             leader_priority: self.ctx.config.leader_priority,
             chosen_term,
