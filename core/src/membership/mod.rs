@@ -51,8 +51,8 @@ pub struct MemberProgress {
     pub reachable: bool,
     /// Whether the member's disk is full: it then accepts no command, and no entry after one.
     pub disk_full: bool,
-    /// How many entries the member lags behind the leader; `None` if not known yet. A node counts only committed
-    /// entries, but reports 0 only for a member with the whole log.
+    /// How many entries the member lags behind the leader; `None` if not known yet. The leader counts the committed
+    /// entries that the member lacks, and reports 1 if it lacks only uncommitted ones.
     pub behind: Option<u64>,
 }
 

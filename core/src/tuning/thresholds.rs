@@ -44,8 +44,8 @@ crate::tuning! {
 
     /// The members of a cluster.
     pub const MEMBERSHIP: MembershipTuning = "membership" {
-        /// A member has caught up when it lacks at most this many committed entries. It must exceed the ticks that are
-        /// in flight to a slow member, which would otherwise never catch up.
+        /// A member has caught up when it lacks at most this many committed entries. It must exceed the ticks that
+        /// commit while they are in flight to a slow member, which would otherwise never catch up.
         caught_up_entries: u64 = 256, drawn 16..=64;
         /// The most addresses that a claim stores, unless one member reports more.
         claim_addrs_max: usize = 64, drawn 2..=8;

@@ -28,21 +28,24 @@ impl LeaderState {
     }
 
     /// Transfers leadership because this node is unfit to lead, for example with a full disk, to a voter that
-    /// `is_better`. The target must keep up with the log: it takes over only once it has every entry, and the cluster
-    /// accepts no writes until then.
+    /// `is_better`. The target must keep up with the log: writes stop until it has every entry, and if that takes
+    /// too long, an election follows.
     pub(crate) async fn step_down(&self, is_better: impl Fn(&PeerState) -> bool) {
         let is_fit = |peer: &PeerState| peer.reachable && peer.reaches_quorum() && !peer.disk_full && is_better(peer);
         let is_ready = |_: &NodeId, peer: &PeerState, caught_up: bool| is_fit(peer) && caught_up;
-        let committed = self.ctx.consensus.progress().commit_index();
+        let before = self.ctx.consensus.progress();
         // A voter with the whole log takes over at once, so it is worth a short wait.
         let until = Moment::now() + LEADERSHIP.transfer_timeout.get() / 2;
         while self.pick_transferee(is_ready).is_none() && self.ctx.is_leader() && Moment::now() < until {
             Runtime::sleep(POLL_INTERVAL).await;
         }
         // Under steady load an entry is always in flight, and no voter has the whole log until writes stop.
-        let progress = self.ctx.consensus.progress();
-        let may_hang = |peer: &PeerState| peer.disk.is_some_and(|disk| disk.is_overdue());
-        let keeps_up = |id: &NodeId, peer: &PeerState| !may_hang(peer) && progress.matched(*id) >= committed;
+        let after = self.ctx.consensus.progress();
+        let is_under_load = after.last_index() > before.last_index();
+        let keeps_up = |id: &NodeId, peer: &PeerState| {
+            let may_hang = peer.disk.is_some_and(|disk| disk.is_stalled || disk.is_overdue());
+            is_under_load && !may_hang && after.matched(*id) >= before.commit_index()
+        };
         self.transfer_to_best(|id, peer, caught_up| is_fit(peer) && (caught_up || keeps_up(id, peer))).await;
     }
 
