@@ -1,4 +1,4 @@
-//! Changes of the leader and of members on three nodes under load, whose syncs take far longer than an election timeout.
+//! Leader and membership changes on three nodes under load, whose syncs take far longer than an election timeout.
 
 use std::sync::Arc;
 use std::time::Duration;
