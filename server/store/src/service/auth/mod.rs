@@ -224,7 +224,8 @@ impl Service {
 
     /// The newest available view. An operator must be able to authenticate without a quorum.
     async fn auth_view(&self) -> Result<AuthView> {
-        if self.node.has_leader() {
+        // A new node has no users to fall back on, and usually finds its leader within a moment.
+        if self.node.has_leader() || !self.has_local_state().await {
             let read =
                 Runtime::timeout(REJECTION.confirm_timeout.get(), self.read_timed(Consistency::Linearizable)).await;
             REJECTION.confirm_timeout.record(read.is_err());
@@ -233,5 +234,9 @@ impl Service {
             }
         }
         Ok(AuthView { view: self.node.read(Consistency::Stale).await?, is_confirmed: false })
+    }
+
+    async fn has_local_state(&self) -> bool {
+        self.node.read(Consistency::Stale).await.is_ok_and(|view| view.applied().is_some())
     }
 }
