@@ -387,8 +387,10 @@ fn calls_of(history: &[Operation<Op, OpResult>]) -> Vec<Call> {
     calls
 }
 
-/// Whether a call was not applied after it had waited for about the request timeout of a simulated node, which is 3 s.
+/// Whether a call failed after it had waited for about the request timeout of a simulated node, which is 3 s. Its
+/// outcome is unknown if it left the queue just before that.
 fn has_timed_out_in_queue(call: &Call) -> bool {
     const WAITED_NS_MIN: u64 = 2_500_000_000;
-    call.outcome == Outcome::NotApplied && call.completed_ns - call.sent_ns >= WAITED_NS_MIN
+    let has_failed = matches!(call.outcome, Outcome::NotApplied | Outcome::Unknown) && call.completed_ns != u64::MAX;
+    has_failed && call.completed_ns - call.sent_ns >= WAITED_NS_MIN
 }
