@@ -22,15 +22,18 @@ pub(super) fn check(run: &Run<'_>) -> Result<(), Violation> {
     })
 }
 
-/// A backup waits for a commit of the store. Another read may have to start the history, or store the initial settings.
+/// A backup waits for a commit of the store. Another read may have to start the history, take over one that was
+/// restored from another cluster, or store the initial settings.
 fn may_need_space(run: &Run<'_>, call: &Call) -> bool {
     let state = &run.timeline.steps[run.timeline.at_index(call.node_index)].state;
     let is_malformed =
         matches!(call.request, Request::Kv(KvRequest::Malformed(_)) | Request::Lock(LockRequest::Malformed(_)));
     let may_write = call.request.is_write() || is_malformed || call.idempotency_key.is_some();
+    let is_foreign = state.mvcc.cluster != run.timeline.last().mvcc.cluster;
     may_write
         || matches!(call.request, Request::Cluster(ClusterRequest::Backup { .. }))
         || state.mvcc.cluster.is_none()
+        || is_foreign
         || (run.environment.initial.is_some() && state.settings.limits.is_none())
 }
 
