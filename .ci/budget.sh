@@ -42,17 +42,19 @@ stop_sampling() {
 }
 
 # Call it in the main shell: `times` counts that shell, and the descendants whose parents have waited for them.
-report_cpu() {
+report_cpu() { # <the number of steps that were selected by name>
     local -x LC_ALL=C
     local unit
     times >"$scratch/times"
     sample_unit || return
     unit="$(awk '{ seconds += $1 + $2 } END { print seconds / NR }' "$scratch/samples")"
-    awk -F '[ms] ?' -v unit="$unit" -v budget="$budget_units" '
+    awk -F '[ms] ?' -v unit="$unit" -v budget="$budget_units" -v selected="$1" '
         { seconds += 60 * ($1 + $3) + $2 + $4 }
         END {
             units = seconds / unit
             printf "== CPU: %.0f s, or %.0f units; one unit takes %.2f s on this host\n", seconds, units, unit
+            # The budget says nothing about other selections of steps.
+            if (selected > 0) exit
             printf "== budget of the default steps: %.0f s, or %d units; this run used %.0f %%%s\n",
                 budget * unit, budget, 100 * units / budget, (units > budget ? ": OVER BUDGET" : "")
         }' "$scratch/times"
