@@ -82,6 +82,30 @@ fn a_leader_behind_a_firewall_stays_if_no_other_node_can_be_elected() {
 }
 
 #[test]
+fn a_leader_without_a_quorum_has_no_leader_when_it_is_deposed() {
+    for seed in 0..SEEDS {
+        run(seed, move || async move {
+            let cluster = SlowCluster::start(seed).await;
+            let leader = cluster.leader().await;
+            let term = cluster.term(leader);
+            let has_leader = || cluster.on(leader, async |node| node.has_leader());
+            cluster.isolate(leader);
+            cluster.leader_after(term).await;
+            while has_leader().await {
+                cluster.wait("the isolated leader reports a quorum").await;
+            }
+            // Now it learns of the new term from responses, but its successor cannot reach it.
+            cluster.world.network().heal_all();
+            cluster.block_inbound_connections(leader);
+            while cluster.nodes[leader].leadership().current().is_local {
+                cluster.wait("the old leader is not deposed").await;
+            }
+            assert!(!has_leader().await, "seed {seed}");
+        });
+    }
+}
+
+#[test]
 fn a_transfer_succeeds_with_many_writes_in_flight() {
     run(1, || async {
         let cluster = SlowCluster::start(1).await;
@@ -189,11 +213,22 @@ impl SlowCluster {
     }
 
     fn block_inbound_connections(&self, index: usize) {
-        let target = self.machines[index].node();
-        for other in self.machines.iter().map(Machine::node).filter(|node| *node != target) {
+        for (other, target) in self.links_to(index) {
             self.world.network().refuse(other, target);
             self.world.network().reset(other, target);
         }
+    }
+
+    fn isolate(&self, index: usize) {
+        for (other, target) in self.links_to(index) {
+            self.world.network().block(other, target);
+            self.world.network().block(target, other);
+        }
+    }
+
+    fn links_to(&self, index: usize) -> impl Iterator<Item = (u32, u32)> {
+        let target = self.machines[index].node();
+        self.machines.iter().map(Machine::node).filter(move |node| *node != target).map(move |other| (other, target))
     }
 
     fn term(&self, index: usize) -> u64 {

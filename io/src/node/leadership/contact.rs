@@ -27,7 +27,7 @@ use LeaderChangeCause::{ProcessEnded, TakenOver, Transferred};
 pub(crate) struct LeaderContact<I> {
     /// The latest leader since startup, its term, and the time of the first contact with it.
     leader: Option<(NodeId, u64, I)>,
-    /// The last contact with a leader; initially the time of startup.
+    /// The last contact with a leader or, as the leader, with a quorum; initially the time of startup.
     last_contact: I,
     /// The known cause of an imminent leader change, and when it became known.
     change_cause: Option<(LeaderChangeCause, I)>,
@@ -49,6 +49,11 @@ pub(crate) enum LeaderChangeCause {
 impl<I: Instant> LeaderContact<I> {
     pub(crate) fn new() -> Self {
         Self { leader: None, last_contact: I::now(), change_cause: None, leaders_seen: 0 }
+    }
+
+    /// Whether this node has seen the leader of `term`, or of a later one.
+    fn has_seen(&self, term: u64) -> bool {
+        self.leader.as_ref().is_some_and(|(_, newest, _)| *newest >= term)
     }
 }
 
@@ -86,10 +91,15 @@ impl LeaderState {
         self.ctx.leader_commit.fetch_max(request.leader_commit.map_or(0, |commit| commit.index), Ordering::Relaxed);
     }
 
-    /// A leader counts as in contact with itself.
+    /// A leader's contacts are its election and the responses of a quorum. Leading alone is none, or a leader without
+    /// a quorum would have a leader again as soon as it is deposed.
     pub(crate) fn record_self_contact(&self) {
-        if let Some(term) = self.ctx.leader_term() {
+        let Some(term) = self.ctx.leader_term() else { return };
+        if !lock(&self.contact).has_seen(term) {
             self.record_contact(self.ctx.node_id(), term);
+        } else if let Some((_, acked_at)) = self.ctx.consensus.progress().quorum_acked() {
+            let mut contact = lock(&self.contact);
+            contact.last_contact = contact.last_contact.max(acked_at);
         }
     }
 
@@ -99,7 +109,7 @@ impl LeaderState {
         let (before, silence, cause) = {
             let mut contact = lock(&self.contact);
             let silence = now.saturating_duration_since(std::mem::replace(&mut contact.last_contact, now));
-            if contact.leader.is_some_and(|(_, newest, _)| newest >= term) {
+            if contact.has_seen(term) {
                 return;
             }
             contact.leaders_seen += 1;
