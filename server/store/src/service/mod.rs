@@ -56,6 +56,7 @@ pub(crate) use self::host::{CertValidity, HostInfo};
 #[cfg(feature = "api")]
 pub(crate) use self::http::{ReservedBody, SMALL_BYTES};
 pub(crate) use self::idempotency::Idempotency;
+pub(crate) use self::init::{no_data, require_data};
 pub(crate) use self::kv::{HistoryStatus, RangeOutput};
 pub(crate) use self::lease::{LeaseDetails, LeaseSummary};
 pub(crate) use self::lock::{

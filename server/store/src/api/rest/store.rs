@@ -3,7 +3,8 @@
 use quorate::{Consistency, Node, StateRef, View};
 use quorate_core::ClusterId;
 
-use crate::api::problem::{Problem, ProblemType};
+use crate::api::problem::Problem;
+use crate::service::{no_data, require_data};
 
 /// The cluster id for ETags. Without the id, a tag could be mistaken for another cluster's and a condition for true. So
 /// on a node without a cluster, a linearizable request waits, and a stale one fails.
@@ -11,19 +12,11 @@ pub(crate) async fn cluster(node: &Node, consistency: Consistency) -> Result<Clu
     if node.cluster_id() == ClusterId::NONE {
         node.read(consistency).await?;
     }
-    Some(node.cluster_id()).filter(|id| *id != ClusterId::NONE).ok_or_else(no_data)
+    Some(node.cluster_id()).filter(|id| *id != ClusterId::NONE).ok_or_else(|| no_data().into())
 }
 
 /// Runs `query` on the state. A node that has received no data from a cluster returns an error, not an empty store.
 pub(crate) fn query<T>(view: &View, query: impl FnOnce(&dyn StateRef) -> T) -> Result<T, Problem> {
-    if view.applied().is_none() {
-        return Err(no_data());
-    }
+    require_data(view)?;
     Ok(view.query(query)?)
-}
-
-fn no_data() -> Problem {
-    let detail =
-        "this node is in no cluster yet, or has received no data from it; try another node, or try again later";
-    ProblemType::NotReady.problem(detail)
 }

@@ -44,7 +44,7 @@ use self::role_cache::NewestRoles;
 use self::sessions::SessionCache;
 use super::memory::MemoryAccount;
 use super::origin::ClientOrigin;
-use super::{Error, Result, Service};
+use super::{Error, Result, Service, require_data};
 use crate::tuning::REJECTION;
 
 /// A store's authentication state.
@@ -163,6 +163,7 @@ impl Service {
     /// Reads a state in which the caller is root.
     pub(super) async fn read_as_root(&self, consistency: Consistency) -> Result<View> {
         let view = self.node.read(consistency).await?;
+        require_data(&view)?;
         self.permissions(&view)?.root()?;
         Ok(view)
     }

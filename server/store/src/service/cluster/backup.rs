@@ -10,7 +10,7 @@ use quorate::inside::raft::state_machine::BackgroundJob;
 use quorate::{Consistency, SnapshotParts, View};
 use quorate_kv::{KvCommand, LastBackup};
 
-use crate::service::{Idempotency, Result, Service};
+use crate::service::{Idempotency, Result, Service, require_data};
 
 /// How long the end of a backup waits for its record, so that the client's next command sees it.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(1);
@@ -25,6 +25,9 @@ pub(crate) struct BackupRecorder {
 impl Service {
     /// See [`Node::backup`](quorate::Node::backup).
     pub(crate) async fn backup(&self, consistency: Consistency) -> Result<(SnapshotParts, BackupRecorder)> {
+        if consistency == Consistency::Stale {
+            require_data(&self.node.read(consistency).await?)?;
+        }
         let recorder = match self.host() {
             Some(_) => self.backup_recorder(&self.node.read(consistency).await?)?,
             None => BackupRecorder { store: self.as_node(), backup: None },
