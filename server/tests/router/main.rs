@@ -365,9 +365,10 @@ async fn page_cursor_works_with_or_without_re_encoding() {
 #[tokio::test]
 async fn stale_read_on_a_node_without_a_cluster_is_not_ready() {
     let server = Server::start_with(&["--initial-cluster-state", "existing"]).await;
-    for target in ["/kv", "/kv/a", "/cluster/snapshot"] {
+    for target in ["/kv", "/kv/a", "/cluster/snapshot", "/cluster/usage"] {
         server.get(&format!("{target}?consistency=stale")).await.problem(503, "not-ready");
     }
+    server.get("/cluster/writers?consistency=stale&key=a").await.problem(503, "not-ready");
     // It must not wait for the history: its ETag would lack the cluster id.
     server.get("/kv/a?consistency=stale&revision=1").await.problem(503, "not-ready");
 }

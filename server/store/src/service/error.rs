@@ -158,6 +158,12 @@ impl Error {
         }
     }
 
+    pub(crate) fn no_data() -> Self {
+        let why =
+            "this node is in no cluster yet, or has received no data from it; try another node, or try again later";
+        Self::NotReady(why.to_owned())
+    }
+
     pub(crate) fn unexpected_response() -> Self {
         Self::Internal("the state machine returned a response of the wrong type".to_owned())
     }

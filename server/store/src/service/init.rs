@@ -155,17 +155,6 @@ impl Service {
     }
 }
 
-/// Rejects the view of a node that has received no data. It looks like an empty store, which a cluster that starts from
-/// a backup or from etcd's data never was.
-pub(crate) fn require_data(view: &View) -> Result<()> {
-    if view.applied().is_some() { Ok(()) } else { Err(no_data()) }
-}
-
-pub(crate) fn no_data() -> Error {
-    let why = "this node is in no cluster yet, or has received no data from it; try another node, or try again later";
-    Error::NotReady(why.to_owned())
-}
-
 fn stored_settings(view: &View) -> Result<(Option<Settings>, Retention)> {
     Ok(view.query(|state| (quorate_kv::usage(state).settings, Retention::read(state)))?)
 }

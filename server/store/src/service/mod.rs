@@ -56,7 +56,6 @@ pub(crate) use self::host::{CertValidity, HostInfo};
 #[cfg(feature = "api")]
 pub(crate) use self::http::{ReservedBody, SMALL_BYTES};
 pub(crate) use self::idempotency::Idempotency;
-pub(crate) use self::init::{no_data, require_data};
 pub(crate) use self::kv::{HistoryStatus, RangeOutput};
 pub(crate) use self::lease::{LeaseDetails, LeaseSummary};
 pub(crate) use self::lock::{
@@ -218,4 +217,10 @@ impl Service {
     pub(crate) async fn current_header(&self) -> Result<ResponseHeader> {
         self.header_of(&self.view(Consistency::Stale).await?)
     }
+}
+
+/// Rejects the view of a node that has received no data. It looks like an empty store, which a cluster that starts from
+/// a backup or from etcd's data never was.
+pub(crate) fn require_data(view: &View) -> Result<()> {
+    if view.applied().is_some() { Ok(()) } else { Err(Error::no_data()) }
 }

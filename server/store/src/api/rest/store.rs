@@ -4,7 +4,7 @@ use quorate::{Consistency, Node, StateRef, View};
 use quorate_core::ClusterId;
 
 use crate::api::problem::Problem;
-use crate::service::{no_data, require_data};
+use crate::service::{Error, require_data};
 
 /// The cluster id for ETags. Without the id, a tag could be mistaken for another cluster's and a condition for true. So
 /// on a node without a cluster, a linearizable request waits, and a stale one fails.
@@ -12,7 +12,7 @@ pub(crate) async fn cluster(node: &Node, consistency: Consistency) -> Result<Clu
     if node.cluster_id() == ClusterId::NONE {
         node.read(consistency).await?;
     }
-    Some(node.cluster_id()).filter(|id| *id != ClusterId::NONE).ok_or_else(|| no_data().into())
+    Some(node.cluster_id()).filter(|id| *id != ClusterId::NONE).ok_or_else(|| Error::no_data().into())
 }
 
 /// Runs `query` on the state. A node that has received no data from a cluster returns an error, not an empty store.
