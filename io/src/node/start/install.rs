@@ -20,6 +20,7 @@ use crate::node::import::{ImportError, import_backup};
 use crate::node::initial_data::{BackupPieces, InitialData, RESTORED_BACKUP};
 use crate::node::{NodeConfig, StartError};
 use crate::platform::DynDisk;
+use crate::sync::{Arc, Mutex, lock};
 
 /// The record of the cluster whose data this node still has to install.
 pub(super) fn pending(opened: &OpenedStorage) -> Option<&BootstrapRecord> {
@@ -84,22 +85,41 @@ fn unusable(error: &io::Error) -> StartError {
     }
 }
 
-fn read_ahead(reader: Jobs, pieces: BackupPieces) -> impl Stream<Item = io::Result<Bytes>> {
-    let read = move |mut pieces: BackupPieces| -> BoxFuture<'static, _> {
-        let reader = reader.clone();
-        let mut next = Box::pin(maybe_done(async move { reader.run(move |_| (pieces.next(), pieces)).await }));
+fn read_ahead(jobs: Jobs, pieces: BackupPieces) -> impl Stream<Item = io::Result<Bytes>> {
+    let reader = PieceReader { jobs, pieces: Arc::new(Mutex::new(Some(pieces))) };
+    stream::unfold((reader.start_read(), reader), |(next, reader)| async move {
+        let piece = next.await?;
+        Some((piece, (reader.start_read(), reader)))
+    })
+}
+
+/// Leaves the pieces to a worker. They may own a file, and closing it blocks, also when the installation has failed.
+struct PieceReader {
+    jobs: Jobs,
+    pieces: Arc<Mutex<Option<BackupPieces>>>,
+}
+
+impl PieceReader {
+    /// Queues the read of the next piece at once. If the worker has stopped, the backup lacks its trailer.
+    fn start_read(&self) -> BoxFuture<'static, Option<io::Result<Bytes>>> {
+        let jobs = self.jobs.clone();
+        let pieces = self.pieces.clone();
+        let read = async move { jobs.run(move |_| lock(&pieces).as_mut()?.next()).await };
+        let mut next = Box::pin(maybe_done(read));
         // The first poll queues the job.
         let _ = next.as_mut().now_or_never();
         Box::pin(async move {
             next.as_mut().await;
-            next.as_mut().take_output().and_then(Result::ok)
+            next.as_mut().take_output()?.ok()?
         })
-    };
-    // If the worker has stopped, the backup lacks its trailer.
-    stream::unfold(read(pieces), move |next| {
-        let read = read.clone();
-        async move { next.await.and_then(|(piece, pieces)| Some((piece?, read(pieces)))) }
-    })
+    }
+}
+
+impl Drop for PieceReader {
+    fn drop(&mut self) {
+        let pieces = self.pieces.clone();
+        self.jobs.post(move |_| drop(lock(&pieces).take()));
+    }
 }
 
 /// Removes a restored backup once this node has the cluster's state. A crash may leave it until the next start.
@@ -110,6 +130,47 @@ pub(super) async fn remove_restored(ctx: &NodeContext) {
             // The record goes last, since it is what makes a start remove the backup.
             let _ = disk.remove(&dir.join(RESTORED_BACKUP));
             let _ = disk.sync_dir(&dir).and_then(|()| disk.remove(&dir.join(RESTORED_FILE_NAME)));
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+    use std::thread::{self, ThreadId};
+
+    use super::*;
+    use crate::platform::{AsyncRuntime, Runtime};
+    use crate::tokio::RealDisk;
+
+    /// Endless pieces that report the thread that drops them.
+    struct Pieces(mpsc::Sender<ThreadId>);
+
+    impl Iterator for Pieces {
+        type Item = io::Result<Bytes>;
+
+        fn next(&mut self) -> Option<Self::Item> {
+            Some(Ok(Bytes::new()))
+        }
+    }
+
+    impl Drop for Pieces {
+        fn drop(&mut self) {
+            self.0.send(thread::current().id()).unwrap();
+        }
+    }
+
+    #[test]
+    fn the_worker_drops_the_pieces_of_an_abandoned_installation() {
+        Runtime::run(async {
+            let jobs = Jobs::start(&DynDisk::new(RealDisk), "initial data");
+            let (sender, dropped_on) = mpsc::channel();
+            let pieces = read_ahead(jobs.clone(), Box::new(Pieces(sender)));
+            // This job follows the read of the first piece.
+            let worker = jobs.run(|_| thread::current().id()).await.unwrap();
+            drop(pieces);
+            jobs.finish().await;
+            assert_eq!(dropped_on.try_recv(), Ok(worker));
         });
     }
 }
