@@ -38,6 +38,8 @@ pub struct Call {
     pub outcome: Outcome,
     /// The responses of a stream, each with its time.
     pub messages: Vec<(u64, Response)>,
+    /// How many corrupt values the node repaired during a stream.
+    pub values_repaired: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -24,6 +24,8 @@ pub struct Environment {
     /// Whether a run can fill a node's table of failed logins, or its cache of tokens, so that it evicts entries.
     pub evicts_failures: bool,
     pub evicts_tokens: bool,
+    /// Whether a node has so little memory for good copies that it may repair only a few values per second.
+    pub repairs_slowly: bool,
     pub raft: crate::raft::Raft,
     pub thresholds: Thresholds,
 }

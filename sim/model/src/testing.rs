@@ -111,6 +111,7 @@ impl TestRun {
             completed_ns: u64::MAX,
             outcome: Outcome::Unknown,
             messages: Vec::new(),
+            values_repaired: 0,
         });
         operation
     }

@@ -66,6 +66,7 @@ pub(super) fn environment(setup: &Setup, nodes: impl Iterator<Item = u64>) -> En
     environment.thresholds = thresholds(&setup.plan);
     environment.evicts_failures = setup.plan.knobs.contains_key("login.throttle_entries_max");
     environment.evicts_tokens = setup.plan.knobs.contains_key("login.sessions_max");
+    environment.repairs_slowly = setup.plan.knobs.contains_key("repair.patch_bytes_max");
     for node in nodes {
         environment.nodes.entry(node).or_insert_with(|| {
             let (limits, options) = of_node(setup, node);

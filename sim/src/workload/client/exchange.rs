@@ -81,6 +81,10 @@ impl Exchange {
         self.log.calls()[self.index].messages.push((global_now(), message));
     }
 
+    pub(super) fn record_repairs(&self, values: u64) {
+        self.log.calls()[self.index].values_repaired = values;
+    }
+
     pub(super) fn complete(&self, outcome: Outcome) -> Outcome {
         record_outcome(&mut self.log.calls()[self.index..], outcome.clone(), global_now());
         outcome
@@ -127,6 +131,7 @@ mod tests {
             completed_ns: u64::MAX,
             outcome: Outcome::Unknown,
             messages: Vec::new(),
+            values_repaired: 0,
         }
     }
 

@@ -73,7 +73,10 @@ impl Session {
     /// Like [`send`](Self::send), but disconnects after `timeout`. Also returns what a stream has delivered.
     pub(super) async fn send_for(&self, request: Request, timeout: Duration) -> Option<Call> {
         let exchange = self.start(request)?;
+        let repaired = || self.server.node.metrics().values_repaired;
+        let repaired_before = repaired();
         exchange.complete(SimRuntime::timeout(timeout, transmit(&exchange)).await.unwrap_or(Outcome::Closed));
+        exchange.record_repairs(repaired() - repaired_before);
         Some(exchange.call())
     }
 
@@ -101,6 +104,7 @@ impl Session {
             completed_ns: u64::MAX,
             outcome: Outcome::Unknown,
             messages: Vec::new(),
+            values_repaired: 0,
             request,
         };
         Some(Exchange::start(self.server.clone(), self.log.clone(), call))

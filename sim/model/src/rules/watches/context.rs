@@ -52,6 +52,11 @@ impl<'a> WatchContext<'a> {
         self.run.environment.raft.may_be_starting(call, started_ns) && call.completed_ns - started_ns < needed_ns
     }
 
+    /// Whether the watch may have waited for a repair that made progress, but was slowed by a small threshold.
+    pub(super) fn awaits_slow_repair(&self) -> bool {
+        self.run.environment.repairs_slowly && self.call.values_repaired > 0
+    }
+
     /// The steps from `first` on that some replica had applied at this time.
     pub(super) fn steps(&self, first: usize, at_ns: u64) -> &'a [Step] {
         let last = self.run.timeline.until(at_ns);

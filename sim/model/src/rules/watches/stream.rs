@@ -127,7 +127,7 @@ impl<'a> StreamChecker<'a> {
             }
             // The earlier calls of its operation were slow, and the run has ended before the watch's own timeout.
             _ if call.completed_ns == u64::MAX => Ok(()),
-            Outcome::Closed if context.has_started_late(DELIVERY_NS) => Ok(()),
+            Outcome::Closed if context.has_started_late(DELIVERY_NS) || context.awaits_slow_repair() => Ok(()),
             _ => {
                 // The write that it waits for may have failed, or come before the watch.
                 let revision = context.revision_at(call.completed_ns.saturating_sub(DELIVERY_NS));

@@ -149,6 +149,20 @@ fn a_watch_catches_up_after_the_faults() {
 }
 
 #[test]
+fn only_a_slow_repair_that_makes_progress_excuses_a_watch() {
+    for (repairs_slowly, values_repaired, violated) in
+        [(true, 1, None), (true, 0, Some(MAKES_PROGRESS)), (false, 1, Some(MAKES_PROGRESS))]
+    {
+        let mut run = etcd(&history().0, &[from(2), CREATED]);
+        run.environment.repairs_slowly = repairs_slowly;
+        let call = run.calls.last_mut().unwrap();
+        call.is_after_faults = true;
+        call.values_repaired = values_repaired;
+        assert_eq!(run.violated(), violated);
+    }
+}
+
+#[test]
 fn a_watch_from_a_future_revision_needs_no_progress_notification() {
     for (start_revision, violated) in [(4, Some(MAKES_PROGRESS)), (5, None)] {
         let mut run = etcd(&history().0, &[from(start_revision), CREATED, ASKED]);
