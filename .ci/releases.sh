@@ -1,9 +1,13 @@
 # shellcheck shell=bash
 # Checks against earlier releases: rolling upgrades, and the public Rust API.
 
-latest_release=3feb57240fd3cd0617c8881128870254237a06eb
+latest_release=dd2b5f45e7a42546c5b29818ec22f85f973a0a20
 # The other releases from which a cluster can be upgraded node by node.
-older_releases=(0780322eff3ba02be64be6f3beaa461601d5de5e 07010118b4b4c166851fdeaeb2f042fc8301e137)
+older_releases=(
+    3feb57240fd3cd0617c8881128870254237a06eb
+    0780322eff3ba02be64be6f3beaa461601d5de5e
+    07010118b4b4c166851fdeaeb2f042fc8301e137
+)
 
 # unpack_release <commit>: sets $source to a checkout of the release, outside this tree and its cargo configuration.
 unpack_release() {

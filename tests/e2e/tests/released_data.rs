@@ -1,13 +1,13 @@
-//! Data directories and backups written by earlier releases (`tests/e2e/data`) open without losing a document.
+//! Data directories, backups and archives of earlier releases (`tests/e2e/data`) open without losing a document.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use e2e::{DEADLINE, Node, Signal, TestDir, can_trace, eventually, http, output, quorate, start_node, wait_voters};
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 
-const RELEASES: [&str; 4] = ["f27805c", "0701011", "0780322", "3feb572"];
+const RELEASES: [&str; 5] = ["f27805c", "0701011", "0780322", "3feb572", "dd2b5f45"];
 
 /// Unpacks the data that a release wrote.
 fn unpacked(release: &str) -> TestDir {
@@ -31,6 +31,11 @@ fn node(name: &str, data: &str, directory: &TestDir) -> Node {
 fn expected_items(directory: &TestDir, listing: &str) -> Value {
     let listing = fs::read(directory.path().join(listing)).expect("it is in the archive");
     items(&serde_json::from_slice(&listing).expect("JSON"))
+}
+
+/// The release's responses, by the path of each request.
+fn recorded_responses(directory: &TestDir, file: &str) -> Map<String, Value> {
+    serde_json::from_slice(&fs::read(directory.path().join(file)).expect("it is in the archive")).expect("JSON")
 }
 
 fn items(listing: &Value) -> Value {
@@ -194,8 +199,7 @@ fn history_leases_and_users_survive_the_conversion_and_a_restore() {
 
 fn assert_full_store_survives(release: &str) {
     let directory = unpacked(release);
-    let responses = fs::read(directory.path().join("full.json")).expect("it is in the archive");
-    let responses: serde_json::Map<String, Value> = serde_json::from_slice(&responses).expect("JSON");
+    let responses = recorded_responses(&directory, "full.json");
     assert_eq!(responses.len(), 6);
     let mut opened = node("n1", "full", &directory);
     for is_converted in [false, true] {
@@ -225,4 +229,77 @@ fn assert_full_store_survives(release: &str) {
     restored.wait_ready();
     assert_eq!(as_ann(&restored, "GET", "/kv?prefix=app/").json()["items"], responses["/kv?prefix=app/"]["items"]);
     assert_lease_and_users(&restored);
+}
+
+/// A response, in the form of `replay.json`.
+fn response_to(node: &Node, path: &str) -> Value {
+    let response = http::get(node.api_port, path).expect("it is ready");
+    let mut body = response.json();
+    let fields = body.as_object_mut().expect("an object");
+    fields.retain(|name, _| if response.status == 200 { name != "remaining" } else { name == "type" });
+    json!({ "status": response.status, "body": body })
+}
+
+/// The last entry that is in the store of a data directory. The WAL has the rest.
+fn stored_index(dir: &Path) -> u64 {
+    let report = inspect(dir);
+    let line = report.lines().find(|line| line.starts_with("snapshot ")).expect("a line about the store");
+    let Some((_, entry)) = line.split_once("at entry ") else { return 0 };
+    entry.rsplit(|c: char| !c.is_ascii_digit()).next().and_then(|index| index.parse().ok()).expect(line)
+}
+
+/// The WAL has a transaction above the work budget, a compaction, a large delete and the expiry of leases. Today's
+/// rules would give other results than the machine version under which they were written.
+#[test]
+fn a_released_wal_is_replayed_by_the_rules_of_its_release() {
+    for release in &RELEASES[2..] {
+        let directory = unpacked(release);
+        let responses = recorded_responses(&directory, "replay.json");
+        assert_eq!(responses.len(), 15, "{release}");
+        let mut node = node("n1", "replay", &directory);
+        assert!(stored_index(&node.data_dir) < 10, "{release}: the store already has the writes");
+        for start in 1..=2 {
+            start_node(&mut node, &[]);
+            node.wait_ready();
+            for (path, recorded) in &responses {
+                let response = response_to(&node, path);
+                assert!(response == *recorded, "{release}, start {start}, {path}: {:.2000}", response.to_string());
+            }
+            assert!(node.stop(Signal::TERM).success(), "{release}");
+        }
+    }
+}
+
+#[test]
+fn a_released_archive_is_verified_and_restored() {
+    for release in &RELEASES[4..] {
+        let directory = unpacked(release);
+        let run = |command_name: &str, archive: &str, flags: &str| {
+            let url = format!("file://{}", directory.path().join(archive).display());
+            let mut command = quorate();
+            command.current_dir(directory.path()).args([command_name, &url]).args(flags.split_whitespace());
+            let output = output(command);
+            assert!(output.status.success(), "{release}, {archive}: {output:?}");
+        };
+        run("verify", "plain-archive", "");
+        run("restore", "plain-archive", "--data-dir plain");
+        let mut plain = node("n1", "plain", &directory);
+        start_node(&mut plain, &[]);
+        assert_items(&mut plain, &expected_items(&directory, "alone.json"), release);
+
+        run("verify", "archive", "--identity identity");
+        let responses = recorded_responses(&directory, "replay.json");
+        let (_, largest) = (responses.iter().filter(|(path, _)| path.starts_with("/kv?")))
+            .max_by_key(|(_, response)| response["body"]["items"].as_array().map(Vec::len))
+            .expect("there are listings");
+        for (data, listing) in [("newest", &responses["/kv?limit=1000"]["body"]), ("earlier", &largest["body"])] {
+            let target =
+                if data == "newest" { String::new() } else { format!("--to-revision {}", listing["revision"]) };
+            run("restore", "archive", &format!("--identity identity --data-dir {data} {target}"));
+            let mut restored = node("n1", data, &directory);
+            start_node(&mut restored, &[]);
+            restored.wait_ready();
+            assert!(response_to(&restored, "/kv?limit=all")["body"]["items"] == listing["items"], "{release}, {data}");
+        }
+    }
 }

@@ -1,7 +1,7 @@
 //! Rolling upgrade from an earlier release, and downgrade, while clients write.
 //!
 //! `E2E_RELEASES` names a directory with the binaries `quorate-COMMIT`. The steps `upgrade` and `old-upgrade` of
-//! `.ci/run` build one, and run the tests whose names begin with `from_COMMIT`.
+//! `.ci/run` build one, and run the tests whose names begin with `from_COMMIT`. `COMMIT` has seven digits.
 
 mod application;
 mod state;
@@ -111,12 +111,25 @@ impl Drop for StopOnDrop<'_> {
 
 #[test]
 #[ignore = "needs the binary of that release: .ci/run upgrade builds it"]
+fn from_dd2b5f4_rolling_upgrade_and_downgrade_under_load() {
+    upgrade_and_downgrade("dd2b5f4", (8, 4));
+}
+
+/// The cluster has users, and its peer port has neither TLS nor a token.
+#[test]
+#[ignore = "needs the binary of that release: .ci/run upgrade builds it"]
+fn from_dd2b5f4_rolling_upgrade_keeps_history_leases_and_users() {
+    state::survives_upgrade("dd2b5f4", (8, 4));
+}
+
+#[test]
+#[ignore = "needs the binary of that release: .ci/run old-upgrade builds it"]
 fn from_3feb572_rolling_upgrade_and_downgrade_under_load() {
     upgrade_and_downgrade("3feb572", (6, 4));
 }
 
 #[test]
-#[ignore = "needs the binary of that release: .ci/run upgrade builds it"]
+#[ignore = "needs the binary of that release: .ci/run old-upgrade builds it"]
 fn from_3feb572_rolling_upgrade_keeps_history_leases_and_users() {
     state::survives_upgrade("3feb572", (6, 4));
 }

@@ -64,7 +64,7 @@ fn upgrade(cluster: &mut Cluster, commit: &str, old: BinaryVersion, client: &mut
     let mut remaining_before = IDLE_TTL_S;
     for (index, is_new) in [(0, true), (1, true), (1, false), (0, false), (2, true), (0, true), (1, true)] {
         let (binary, known) = if is_new { (e2e::quorate(), current()) } else { (release(commit), old) };
-        replace(cluster, index, binary, Some(known));
+        replace(cluster, index, binary, (old != current()).then_some(known));
 
         // With each combination of versions, leases expire and every writer makes progress.
         let counters_before = counters(client);
