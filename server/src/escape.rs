@@ -9,7 +9,11 @@ pub(crate) fn one_line(bytes: &[u8]) -> String {
 
 /// Like [`one_line`], but keeps newlines and tabs, and ends with a newline.
 pub(crate) fn lines(bytes: &[u8]) -> String {
-    escaped(bytes.strip_suffix(b"\n").unwrap_or(bytes), &['\n', '\t']) + "\n"
+    escaped(without_final_newline(bytes), &['\n', '\t']) + "\n"
+}
+
+pub(crate) fn without_final_newline(bytes: &[u8]) -> &[u8] {
+    bytes.strip_suffix(b"\n").unwrap_or(bytes)
 }
 
 /// The same JSON value as one line without control characters. JSON itself requires escapes only for C0.

@@ -26,6 +26,7 @@ mod duration;
 mod escape;
 mod lines;
 pub mod logging;
+mod new_password;
 mod output;
 mod terminal;
 

@@ -36,11 +36,12 @@ pub(crate) struct Report {
 impl Report {
     /// The lines to print.
     pub(crate) fn render(&self, format: OutputFormat) -> String {
-        let lines = |text: &str| if text.is_empty() { String::new() } else { escape::lines(text.as_bytes()) };
         match format {
-            OutputFormat::Text => lines(&self.text),
+            OutputFormat::Text if self.text.is_empty() => String::new(),
+            OutputFormat::Text => escape::lines(self.text.as_bytes()),
             OutputFormat::Json => escape::json_line(self.json.to_string().as_bytes()),
-            OutputFormat::Raw => lines(&self.raw),
+            OutputFormat::Raw if self.raw.is_empty() => String::new(),
+            OutputFormat::Raw => format!("{}\n", self.raw),
         }
     }
 }

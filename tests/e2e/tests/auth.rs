@@ -86,6 +86,31 @@ fn root_authenticates_at_bootstrap_without_quorum_and_after_a_reset() {
 }
 
 #[test]
+fn root_password_file_that_ends_in_a_space_sets_no_password_and_stops_no_cluster() {
+    const SPACED: &str = "a password ";
+    let mut cluster = Cluster::new("root-password-space", 1);
+    start(&mut cluster, 0, SPACED, &[]);
+    eventually("the node says why it serves no clients", DEADLINE, || {
+        let log = cluster.nodes[0].process().log();
+        if log.contains("ends in a space") { Ok(()) } else { Err(log) }
+    });
+    assert_eq!(http::get(cluster.nodes[0].api_port, "/readyz").expect("a response").status, 503);
+    cluster.nodes[0].kill();
+
+    start(&mut cluster, 0, FIRST, &[]);
+    let change = json!({ "password": SPACED }).to_string();
+    assert_eq!(send(&cluster, 0, &basic(FIRST), "PUT /auth/users/root/password", &change).status, 204);
+    cluster.nodes[0].kill();
+    start(&mut cluster, 0, SPACED, &[]);
+    assert_eq!(send(&cluster, 0, &basic(SPACED), "PUT /kv/a", "1").status, 200);
+    cluster.nodes[0].kill();
+
+    start(&mut cluster, 0, "another ", &["--reset-root-password"]);
+    assert_eq!(cluster.nodes[0].process().wait().code(), Some(2));
+    assert!(cluster.nodes[0].process().log().contains("ends in a space"));
+}
+
+#[test]
 fn node_that_missed_auth_enable_leaks_no_peer_data_to_anonymous_clients() {
     let mut cluster = Cluster::started("missed-login", 3);
     cluster.nodes[2].kill();

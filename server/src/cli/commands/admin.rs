@@ -141,14 +141,26 @@ pub(super) fn path_segment(name: &str) -> String {
 }
 
 async fn list(api: &Endpoints, output: OutputFormat) -> CmdResult<String> {
-    let node = api.first_reachable().await;
-    let json = send(&node, Method::GET, "/cluster/nodes", None).await?;
+    let (node, json) = first_list(api).await?;
     let parse = || serde_json::from_slice::<NodesResponse>(&json).map_err(|why| AdminError::bad_response(&node, why));
     Ok(match output {
         OutputFormat::Json => json_line(&json),
         OutputFormat::Raw => parse()?.nodes.into_iter().map(|member| member.name + "\n").collect(),
         OutputFormat::Text => table(&parse()?),
     })
+}
+
+/// The list of the first node that has one: a node that waits to join has none.
+async fn first_list(api: &Endpoints) -> CmdResult<(Endpoint, Bytes)> {
+    let mut first_error = None;
+    for node in api.reachable().await {
+        match send(&node, Method::GET, "/cluster/nodes", None).await {
+            Ok(json) => return Ok((node, json)),
+            Err(error) if error.is_auth_failure() => return Err(error),
+            Err(error) => first_error = first_error.or(Some(error)),
+        }
+    }
+    Err(first_error.expect("there is an address"))
 }
 
 /// Sends a membership or leadership change.

@@ -1,9 +1,10 @@
 //! The output of a command.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 
 use super::error::{AdminError, CmdResult};
-use crate::{escape, terminal};
+use crate::escape::{self, without_final_newline};
+use crate::terminal;
 
 /// Standard output, or a buffer in its place.
 ///
@@ -11,6 +12,7 @@ use crate::{escape, terminal};
 #[derive(Debug)]
 pub(crate) struct Console {
     buffer: Option<Vec<u8>>,
+    is_terminal: bool,
     has_colours: bool,
     is_closed: bool,
 }
@@ -26,12 +28,18 @@ pub(crate) enum Colour {
 
 impl Console {
     pub(crate) fn stdout() -> Self {
-        Self { buffer: None, has_colours: terminal::has_colours(&io::stdout()), is_closed: false }
+        let out = io::stdout();
+        Self {
+            buffer: None,
+            is_terminal: out.is_terminal(),
+            has_colours: terminal::has_colours(&out),
+            is_closed: false,
+        }
     }
 
     /// Collects the output for [`Self::into_text`].
     pub(crate) fn buffer() -> Self {
-        Self { buffer: Some(Vec::new()), has_colours: false, is_closed: false }
+        Self { buffer: Some(Vec::new()), is_terminal: false, has_colours: false, is_closed: false }
     }
 
     pub(crate) fn into_text(self) -> String {
@@ -57,9 +65,19 @@ impl Console {
         self.write([line.as_ref(), b"\n"].concat())
     }
 
+    /// Writes one of several values unescaped, with a final newline unless it has one.
+    pub(crate) fn value_line(&mut self, value: &[u8]) -> CmdResult<()> {
+        self.line(without_final_newline(value))
+    }
+
     /// Writes JSON as one line, with its control characters escaped.
     pub(crate) fn json(&mut self, json: impl AsRef<[u8]>) -> CmdResult<()> {
         self.write(escape::json_line(json.as_ref()))
+    }
+
+    /// Whether stored bytes could control a terminal. A file or a pipe gets them unchanged.
+    pub(crate) fn is_terminal(&self) -> bool {
+        self.is_terminal
     }
 
     /// Whether the reader has closed the pipe. A command that only prints should then exit.

@@ -7,6 +7,7 @@ use clap::Args;
 use quorate_store::inside::RootPassword;
 
 use crate::config::{ConfigError, ConfigResult};
+use crate::new_password;
 
 /// The flags for the root user and the audit log.
 #[derive(Debug, Args)]
@@ -32,13 +33,23 @@ impl UserArgs {
             let lacks = "--reset-root-password needs --root-password-file, with the new password";
             return if self.reset_root_password { Err(ConfigError::Usage(lacks.to_owned())) } else { Ok(None) };
         };
-        let advice = "name a file that has the password as its one line";
+        let advice = "name a UTF-8 file that has the password as its one line";
         let bad = |why: &dyn Display| ConfigError::Usage(format!("--root-password-file {path:?}: {why}; {advice}"));
         let text = std::fs::read_to_string(path).map_err(|error| bad(&error))?;
         match text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']) {
             "" => Err(bad(&"it is empty")),
             password if password.contains('\n') => Err(bad(&"it has several lines")),
-            password => Ok(Some(RootPassword { password: password.to_owned(), resets: self.reset_root_password })),
+            password => {
+                match new_password::check(password).map_err(|why| format!("--root-password-file {path:?}: {why}")) {
+                    Err(why) if self.reset_root_password => Err(ConfigError::Usage(why)),
+                    // Only the cluster's state tells whether the password is about to be set.
+                    checked => Ok(Some(RootPassword {
+                        password: password.to_owned(),
+                        resets: self.reset_root_password,
+                        objection: checked.err(),
+                    })),
+                }
+            }
         }
     }
 }

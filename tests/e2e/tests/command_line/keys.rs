@@ -17,10 +17,7 @@ fn values_round_trip_through_put_and_get() {
         assert_eq!(sh.ok("quorate get 'a key+?#%/../é'"), value);
     }
     sh.ok(r"printf '\377\000\033[2J\n' > bytes; quorate put b < bytes && quorate get b -o raw | cmp - bytes");
-    assert_eq!(sh.ok("quorate get b"), r"\xff\x00\x1b[2J");
     assert!(sh.ok("quorate get b -o json").contains(r#""value_base64":"/wAbWzJKCg==""#));
-    assert_eq!(sh.ok("echo 7 | quorate put n >&2; quorate get n -o raw; echo ."), "7.");
-    assert_eq!(sh.ok("echo 7 | quorate put n --bytes >&2; quorate get n -o raw; echo ."), "7\n.");
     sh.fails("quorate put n '{' --json", 2, "not JSON");
     sh.fails("quorate put n < /dev/zero", 1, "64 MiB");
     sh.fails("quorate get a", 20, "there is no key a");
@@ -41,7 +38,8 @@ fn conditions_old_revisions_and_transactions() {
     sh.fails("quorate del k --if-value one", 21, "does not have this value");
     assert_eq!(sh.ok("quorate del k --if-value two -o raw; quorate del k -o raw"), "1\n0");
     sh.fails("quorate del k --if-exists", 21, "does not exist");
-    assert_eq!(sh.ok(&format!("quorate get k --revision {first}; quorate get k --revision {second}")), "one\ntwo");
+    assert_eq!(sh.ok(&format!("quorate get k --revision {first}")), "one");
+    assert_eq!(sh.ok(&format!("quorate get k --revision {second}")), "two");
     assert_eq!(sh.ok("quorate history k | awk '{print $2 $3}' | xargs"), "CHANGEVALUE delete puttwo putone");
 
     let txn = r#"echo '{"if": [{"key": "t", "exists": false}], "then": [{"put": {"key": "t", "value": [1]}}],

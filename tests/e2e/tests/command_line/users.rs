@@ -105,6 +105,38 @@ fn every_command_authenticates_and_explains_failures() {
 }
 
 #[test]
+fn a_password_with_invisible_characters_is_not_set_but_still_works() {
+    let (cluster, [anonymous, root, _]) = with_users("cli-password-space");
+    for (line, why) in [
+        (r"secret \n", "ends in a space"),
+        (r"secret \r\n", "ends in a space"),
+        (r"secret\t", "ends in the invisible character U+0009"),
+        (r"secret\302\240\n", "ends in the invisible character U+00A0"),
+        (r" secret\n", "begins with a space"),
+        (r"\377\376s\0e\0c\0\r\0\n\0", "UTF-8"),
+        (r"s\0e\0c\0\n\0", "UTF-16"),
+    ] {
+        anonymous.ok(&format!("printf '{line}' > new"));
+        root.fails("quorate user passwd alice --new-password-file new", 2, why);
+        root.fails("quorate user add bob --new-password-file - < new", 2, why);
+    }
+    root.fails("quorate user show bob", 20, "no such user");
+    root.ok("echo 'two words' | quorate user add bob --new-password-file -");
+
+    // The API takes any password, as etcd's does.
+    let headers = [("authorization", &*format!("Bearer {}", root.ok("quorate auth login")))];
+    let mut client = e2e::http::Client::new(cluster.nodes[0].api_port, e2e::DEADLINE);
+    let set = client.send_with("PUT", "/auth/users/bob/password", &headers, Some(br#"{"password": "secret "}"#));
+    assert_eq!(set.expect("a response").status, 204);
+    anonymous.ok("echo 'secret ' > new; quorate auth whoami --user bob --password-file new");
+
+    root.ok("quorate auth disable");
+    anonymous.ok("quorate user delete root");
+    anonymous.fails("quorate auth enable --new-password-file new", 2, "ends in a space");
+    anonymous.fails("quorate auth enable --password-file new", 2, "ends in a space");
+}
+
+#[test]
 fn byte_order_mark_is_not_part_of_a_password_or_token() {
     let (_cluster, [anonymous, root, alice]) = with_users("cli-byte-order-mark");
     let mark = |text: &str, file: &str| anonymous.ok(&format!(r"printf '\357\273\277%s\r\n' '{text}' > {file}"));

@@ -10,8 +10,8 @@ use quorate_store::inside::responses::LoginResponse;
 use quorate_store::inside::responses::UserInfo;
 use serde_json::json;
 
-use super::auth_client::{AuthClient, escape, user_path};
-use super::password::NewPasswordArgs;
+use super::auth_client::{AuthClient, user_path};
+use super::password::{NewPasswordArgs, checked};
 use super::user;
 use crate::cli::commands::atomic_file::AtomicFile;
 use crate::cli::common::{AdminError, ClientArgs, CmdResult, Console, UserNameParser, bail, code};
@@ -103,7 +103,7 @@ impl AuthCmd {
                 }
                 let me: UserInfo = client.get("/auth/me").await?;
                 let text = user::describe(&me, &mut client).await?;
-                client.print(&text, &json!(me), &(escape(&me.name) + "\n"))
+                client.print(&text, &json!(me), &format!("{}\n", me.name))
             }
         }
     }
@@ -147,7 +147,7 @@ impl Enable {
         let is_for_root = auth.user().is_none_or(|user| user == ROOT) && self.password.new_password_file.is_none();
         match auth.password() {
             given if is_for_root && given != PasswordSource::Prompt => {
-                given.read(ROOT).await.map_err(AdminError::usage)
+                given.read(ROOT).await.and_then(checked).map_err(AdminError::usage)
             }
             _ => self.password.read(ROOT).await,
         }

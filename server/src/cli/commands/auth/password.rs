@@ -6,6 +6,7 @@ use clap::Args;
 
 use crate::cli::common::{AdminError, CmdResult};
 use crate::client::Secret;
+use crate::new_password;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct NewPasswordArgs {
@@ -17,11 +18,17 @@ pub(crate) struct NewPasswordArgs {
 impl NewPasswordArgs {
     pub(super) async fn read(&self, user: &str) -> CmdResult<Secret> {
         let password = match &self.new_password_file {
-            Some(file) => Secret::read("new password", file).await,
+            Some(file) => Secret::read("new password", file).await.and_then(checked),
             None => prompt_twice(user).await,
         };
         password.map_err(AdminError::usage)
     }
+}
+
+/// For a new password that nobody has typed.
+pub(super) fn checked(password: Secret) -> Result<Secret, String> {
+    new_password::check(password.text()).map_err(|why| format!("nothing was changed: {why}"))?;
+    Ok(password)
 }
 
 async fn prompt_twice(user: &str) -> Result<Secret, String> {

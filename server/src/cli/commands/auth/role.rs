@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use quorate_store::inside::responses::{PermissionInfo, RoleInfo, RolesResponse};
 use serde_json::json;
 
-use super::auth_client::{AuthClient, escape, role_path};
+use super::auth_client::{AuthClient, role_path};
 use super::permission::{KeyFlags, ROLE_HEAD, describe_keys, keys_query, role_rows};
 use crate::cli::common::{ClientArgs, CmdResult, Console, table};
 
@@ -90,7 +90,7 @@ impl RoleCmd {
                 let RolesResponse { roles } = client.get("/auth/roles").await?;
                 let rows: Vec<_> = roles.iter().flat_map(role_rows).collect();
                 let text = if rows.is_empty() { String::new() } else { table(&ROLE_HEAD, &rows) };
-                let names: String = roles.iter().map(|role| escape(&role.name) + "\n").collect();
+                let names: String = roles.iter().map(|role| format!("{}\n", role.name)).collect();
                 client.print(&text, &json!({ "roles": roles }), &names)
             }
             Self::Show(RoleArgs { role, .. }) => {

@@ -113,13 +113,13 @@ impl UserCmd {
                 let UsersResponse { users } = client.get("/auth/users").await?;
                 let rows: Vec<_> = users.iter().map(row).collect();
                 let text = if rows.is_empty() { String::new() } else { table(&["USER", "PASSWORD", "ROLES"], &rows) };
-                let names: String = users.iter().map(|user| escape(&user.name) + "\n").collect();
+                let names: String = users.iter().map(|user| format!("{}\n", user.name)).collect();
                 client.print(&text, &json!({ "users": users }), &names)
             }
             Self::Show(UserNameArgs { name, .. }) => {
                 let user: UserInfo = client.get(&user_path(&name)).await?;
                 let text = describe(&user, &mut client).await?;
-                let roles: String = user.roles.iter().map(|role| escape(role) + "\n").collect();
+                let roles: String = user.roles.iter().map(|role| format!("{role}\n")).collect();
                 client.print(&text, &json!(user), &roles)
             }
             Self::Delete(UserNameArgs { name, .. }) => {

@@ -14,7 +14,7 @@ use crate::escape::lines;
 #[command(after_help = "Examples:
   quorate get config/mode
   quorate get config/mode --revision 41
-  quorate get logo -o raw > logo.png
+  quorate get logo > logo.png
   quorate get counter --with-revision --api n1:8080,n2:8080,n3:8080
 
 Exit codes:
@@ -46,8 +46,10 @@ impl Get {
             console.write(format!("{} ", found.mod_revision))?;
         }
         match self.args.output {
-            OutputFormat::Raw => console.write(&found.value)?,
-            OutputFormat::Text => console.write(lines(&found.value))?,
+            OutputFormat::Text if console.is_terminal() => console.write(lines(&found.value))?,
+            // The shell's `read` needs the end of a line.
+            OutputFormat::Text if self.with_revision => console.value_line(&found.value)?,
+            OutputFormat::Text | OutputFormat::Raw => console.write(&found.value)?,
             // The format of a listing. Requesting a listing would need permission for the whole prefix.
             OutputFormat::Json => console.json(serde_json::to_vec(&KvJson::of(&found)).expect("an item is JSON"))?,
         }

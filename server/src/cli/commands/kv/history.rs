@@ -56,7 +56,7 @@ impl History {
                         rows.push([change.mod_revision.to_string(), change.kind.clone(), change.cell()])
                     }
                     OutputFormat::Json => console.json(json.get())?,
-                    OutputFormat::Raw => console.line(change.value())?,
+                    OutputFormat::Raw => console.value_line(&change.value())?,
                 }
             }
             let has_head = before.is_empty() && self.args.output == OutputFormat::Text;

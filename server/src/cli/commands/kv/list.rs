@@ -9,7 +9,7 @@ use super::input::{self, ReadArgs};
 use super::item::{self, KvItem};
 use crate::cli::common::{ClientArgs, ClusterClient, CmdResult, Console, OutputFormat, code, table};
 use crate::client::RestRequest;
-use crate::escape::{json_line, one_line};
+use crate::escape::{json_line, one_line, without_final_newline};
 
 const PAGE_ITEMS: u64 = 1000;
 
@@ -85,11 +85,13 @@ impl List {
     }
 
     fn print(&self, entries: &[ListEntry], is_first: bool, console: &mut Console) -> CmdResult<()> {
+        let is_terminal = console.is_terminal();
         let line = |entry: &ListEntry| match (self.args.output, &entry.item) {
             (OutputFormat::Json, _) => json_line(entry.json.as_bytes()).trim_end().into(),
-            (OutputFormat::Raw, Some(item)) if !self.keys_only => item.value(),
-            (OutputFormat::Raw, _) => entry.key.clone(),
-            (OutputFormat::Text, _) => one_line(&entry.key).into_bytes(),
+            (OutputFormat::Raw, Some(item)) if !self.keys_only => without_final_newline(&item.value()).to_vec(),
+            // A key with a newline would pass for two keys.
+            (OutputFormat::Text, _) if is_terminal || entry.key.contains(&b'\n') => one_line(&entry.key).into_bytes(),
+            (OutputFormat::Text | OutputFormat::Raw, _) => entry.key.clone(),
         };
         if self.args.output != OutputFormat::Text || self.keys_only {
             return console

@@ -20,7 +20,7 @@ use crate::client::RestRequest;
 #[command(after_help = r#"Examples:
   quorate put greeting hello
   quorate put users/ada '{"admin": true}' --json
-  quorate put logo --bytes < logo.png
+  quorate put logo < logo.png
   quorate put workers/7 up --ttl 30s
   quorate put counter 8 --if-revision 41
   quorate put report done --fence "$QUORATE_LOCK_FENCE"
@@ -33,15 +33,15 @@ pub(crate) struct Put {
     /// The key
     #[arg(value_parser = input::key())]
     key: String,
-    /// The value: JSON, text or any bytes; whitespace around JSON is trimmed [default: standard input]
+    /// The value: JSON, text or any bytes [default: standard input]
     #[arg(allow_negative_numbers = true)]
     value: Option<OsString>,
-    /// Reject a value that is not JSON
+    /// Reject a value that is not JSON, and trim the whitespace around it
     #[arg(long)]
     json: bool,
-    /// Store the exact bytes, including whitespace around JSON
-    #[arg(long, conflicts_with = "json")]
-    bytes: bool,
+    /// Store the exact bytes, which is the default
+    #[arg(id = "bytes", long = "bytes", conflicts_with = "json")]
+    _bytes: bool,
     /// Delete the key after this time: 30s, 5m, 2h
     #[arg(long, value_name = "TIME", value_parser = lease::ttl)]
     ttl: Option<u64>,
@@ -70,10 +70,10 @@ impl Put {
             Some(value) => value.into_encoded_bytes().into(),
             None => input::read("value", None).await?,
         };
-        let (value, content_type) = match Document::parse(&given) {
-            Ok(document) if !self.bytes => (document.into_bytes(), "application/json"),
-            Err(why) if self.json => bail!(code::USAGE, "the value is not JSON: {why}"),
-            _ => (given, "application/octet-stream"),
+        let value = match self.json.then(|| Document::parse(&given)) {
+            Some(Ok(document)) => document.into_bytes(),
+            Some(Err(why)) => bail!(code::USAGE, "the value is not JSON: {why}"),
+            None => given,
         };
         let mut cluster = self.args.cluster();
         let conditions = self.conditions.clone().if_absent(self.if_absent);
@@ -81,7 +81,7 @@ impl Put {
             let ttl = self.ttl.map(|ttl| format!("?ttl={ttl}"));
             let query = ttl.or(self.lease.as_ref().map(|id| format!("?lease={id}"))).unwrap_or_default();
             let put = RestRequest::idempotent(Method::PUT, format!("/kv/{}{query}", self.key));
-            cluster.fetch(&put.body(content_type, value)).await?
+            cluster.fetch(&put.body("application/octet-stream", value)).await?
         } else {
             self.put_if(&mut cluster, &conditions, &value).await?
         };

@@ -63,9 +63,11 @@ impl Txn {
         match self.args.output {
             OutputFormat::Text => console.write(done.text())?,
             OutputFormat::Json => console.json(&response.body)?,
-            OutputFormat::Raw => {
-                done.results.iter().flat_map(TxnOpOutput::items).try_for_each(|item| console.line(item.value()))?
-            }
+            OutputFormat::Raw => done
+                .results
+                .iter()
+                .flat_map(TxnOpOutput::items)
+                .try_for_each(|item| console.value_line(&item.value()))?,
         }
         Ok(if done.succeeded { code::OK } else { code::CONFLICT })
     }

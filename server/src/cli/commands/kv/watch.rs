@@ -70,7 +70,7 @@ impl Watch {
                 (Some(script), _) => exec(script, &self.args.api.auth, &change, change.value()).await?,
                 (None, OutputFormat::Text) => console.line(text(&change, console))?,
                 (None, OutputFormat::Json) => console.json(&json)?,
-                (None, OutputFormat::Raw) => console.line(change.value())?,
+                (None, OutputFormat::Raw) => console.value_line(&change.value())?,
             }
             if console.is_closed() {
                 break;

@@ -12,6 +12,7 @@ use super::api::{RestApi, RestResult};
 use super::item::checked_key;
 use super::query::QueryParams;
 use super::response::{json, sorted_json};
+use super::store;
 use crate::api::problem::{Problem, ProblemType};
 use crate::observability::log_level;
 use crate::service::{CLIENTS_WINDOW, ClientRates, SlowRequest};
@@ -74,6 +75,7 @@ pub struct LogLevelResponse {
 
 pub(crate) async fn slow(State(api): State<RestApi>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
+    store::members(api.store.node())?;
     let all = api.store.slow_requests().await;
     let threshold = api.store.slow_threshold();
     let threshold_ms = threshold.as_millis().try_into().unwrap_or(u64::MAX);
@@ -82,6 +84,7 @@ pub(crate) async fn slow(State(api): State<RestApi>, uri: Uri) -> RestResult {
 
 pub(crate) async fn clients(State(api): State<RestApi>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
+    store::members(api.store.node())?;
     let all = api.store.clients().await;
     Ok(sorted_json(&ClientsResponse {
         window_seconds: CLIENTS_WINDOW.as_secs(),

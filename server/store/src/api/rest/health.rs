@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::api::{RestApi, RestResult};
 use super::query::QueryParams;
 use super::response::json;
+use super::store;
 use crate::api::problem::{Problem, ProblemType};
 use crate::service::{Error, MemberTable, ServiceError};
 
@@ -31,6 +32,7 @@ pub struct ScrubResponse {
 /// `POST /cluster/scrub`.
 pub(crate) async fn scrub(State(api): State<RestApi>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[]).map_err(Problem::for_write)?;
+    store::members(api.store.node()).map_err(Problem::for_write)?;
     let result = api.store.start_scrub().await;
     let started = result.items.into_iter().map(|(name, ())| name).collect();
     Ok(json(&ScrubResponse { started, missing: result.missing }))

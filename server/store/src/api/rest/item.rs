@@ -42,6 +42,15 @@ impl<'a> KvJson<'a> {
         Self { value, value_base64: (!is_exact).then(|| STANDARD.encode(&kv.value)), ..Self::without_value(kv) }
     }
 
+    /// For a message that goes through [`one_line`], which changes a document with line breaks.
+    pub(crate) fn on_one_line(kv: &'a KeyValue) -> Self {
+        let mut item = Self::of(kv);
+        if kv.value.contains(&b'\n') || kv.value.contains(&b'\r') {
+            item.value_base64.get_or_insert_with(|| STANDARD.encode(&kv.value));
+        }
+        item
+    }
+
     pub(crate) fn without_value(kv: &KeyValue) -> Self {
         let KeyValue { create_revision, mod_revision, version, lease, .. } = *kv;
         let key = percent::encode(&kv.key);

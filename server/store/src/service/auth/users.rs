@@ -15,7 +15,7 @@ use quorate_kv::auth::{
 };
 
 use super::password::{NewPassword, random};
-use crate::service::{Error, Result, Service, ServiceError};
+use crate::service::{Error, Result, Service, ServiceError, require_data};
 use crate::util::percent;
 
 const SECRET_BYTES: usize = 32;
@@ -27,6 +27,8 @@ pub struct RootPassword {
     pub password: String,
     /// Whether it also applies to a cluster that already has users.
     pub resets: bool,
+    /// Why the password must not be set. A cluster that does not need it is unaffected.
+    pub objection: Option<String>,
 }
 
 /// What happens if authentication is enabled although root has no password, and the caller no certificate for root.
@@ -41,6 +43,7 @@ impl Service {
     /// Whether authentication is enabled. This is public.
     pub(crate) async fn auth_status(&self) -> Result<(ResponseHeader, AuthStatus)> {
         let view = self.auth_view().await?.view;
+        require_data(&view)?;
         Ok((self.header_of(&view)?, view.query(|state| AuthStatus::read(state))?))
     }
 
@@ -176,12 +179,15 @@ impl Service {
         self.auth.awaits_root.store(false, Ordering::Release);
     }
 
-    async fn set_up_root(&self, RootPassword { password, resets }: &RootPassword) -> Result<()> {
+    async fn set_up_root(&self, RootPassword { password, resets, objection }: &RootPassword) -> Result<()> {
         let mut login = self.node.read(Consistency::Stale).await?.query(|state| AuthStatus::read(state))?;
         if *resets || login.revision == 0 {
             login = self.node.read(Consistency::Linearizable).await?.query(|state| AuthStatus::read(state))?;
         }
         if *resets || login.revision == 0 {
+            if let Some(why) = objection {
+                return Err(Error::NotReady(format!("{why}, and restart the node")));
+            }
             self.check_version(quorate_kv::V3_AUTH).await?;
             let secrets = self.secrets(ROOT.to_owned(), NewPassword::Plain(password.clone())).await?;
             let edit = if *resets { AuthCommand::ResetRoot(secrets) } else { AuthCommand::BeginWithRoot(secrets) };

@@ -60,10 +60,7 @@ fn is_justified(call: &ClusterCall<'_>, result: Result<&ClusterResponse, Rejecti
         return false;
     }
     match (call.request, result) {
-        // A node knows no members until it has joined.
-        (NodeList, Ok(ClusterResponse::Nodes(listed))) => {
-            ever(&|nodes| nodes == listed) || (listed.is_empty() && call.call.node_index == 0)
-        }
+        (NodeList, Ok(ClusterResponse::Nodes(listed))) => !listed.is_empty() && ever(&|nodes| nodes == listed),
         (NodeAdd { name, addrs, .. }, _) if name.is_empty() || addrs.is_empty() => result == Err(Malformed),
         // No node listens at the addresses that clients add.
         (NodeAdd { .. }, _) => matches!(result, Err(NodeUnreachable | MemberConflict)),

@@ -65,7 +65,9 @@ components:
         version: {$ref: "#/components/schemas/Count", description: The number of writes since the key was created.}
         lease: {$ref: "#/components/schemas/LeaseId"}
     PutEvent:
-      description: A key was written. The fields are those of an `Item`.
+      description: >-
+        A key was written. The fields are those of an `Item`. A message is one line, so JSON with line breaks has spaces
+        instead in `value`, and its exact bytes in `value_base64`.
       type: object
       required: [type, key, create_revision, mod_revision, version]
       properties:

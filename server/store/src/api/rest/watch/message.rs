@@ -47,9 +47,10 @@ impl<'a> WatchMessage<'a> {
     /// `position` is the cursor after the event.
     pub(super) fn of(event: &'a Event, position: FeedCursor) -> Option<Self> {
         let kv = event.kv.as_ref()?;
-        let context = EventContext { prev: event.prev_kv.as_ref().map(KvJson::of), last: position.events == 0 };
+        let context =
+            EventContext { prev: event.prev_kv.as_ref().map(KvJson::on_one_line), last: position.events == 0 };
         Some(match event.r#type() {
-            EventType::Put => Self::Put { item: KvJson::of(kv), context },
+            EventType::Put => Self::Put { item: KvJson::on_one_line(kv), context },
             EventType::Delete => Self::Delete { key: percent::encode(&kv.key), mod_revision: kv.mod_revision, context },
         })
     }
