@@ -4,7 +4,7 @@ COPY quorate /quorate
 # A link named etcd, where etcd's own image has that program.
 COPY bin /usr/local/bin
 COPY --chown=65532:65532 data /data
-# The dialect raftstarter keeps its data there, unless it is told otherwise.
+# For the temporary files of commands such as `verify`.
 COPY --chown=65532:65532 data /tmp
 USER 65532:65532
 ENV QUORATE_DATA_DIR=/data QUORATE_API_ADDR=:8080 QUORATE_PEER_URL=:2380

@@ -13,6 +13,7 @@ mod corrupt_values;
 mod corruption;
 mod counter;
 mod diagnostics;
+mod dialect_directories;
 mod disk_space;
 mod dns;
 mod docs;

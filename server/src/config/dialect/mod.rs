@@ -13,7 +13,6 @@ use std::path::{Component, Path, PathBuf};
 
 use clap::{Command, CommandFactory, Parser, ValueEnum};
 use quorate::Storage;
-use rustix::fs::{Access, access};
 
 use super::flags::node::DialectName;
 use super::flags::parser::{self, normalize_flag};
@@ -61,12 +60,15 @@ fn parse<A: Parser>(args: &[OsString]) -> ConfigResult<A> {
     parser::parse(command.bin_name(usage), args.iter().cloned().map(normalize_flag), None)
 }
 
-/// Moves a relative data directory below `QUORATE_DATA_DIR` if it cannot be in the working directory, as in the image.
+/// Moves a relative data directory below `QUORATE_DATA_DIR`, which is the image's volume, unless the working directory
+/// already has it. A container's working directory is lost with the container.
 fn resolve_data_dir(dir: PathBuf) -> PathBuf {
     let first = dir.components().find(|part| *part != Component::CurDir);
     let is_absent = matches!(first, Some(Component::Normal(first)) if Path::new(first).symlink_metadata().is_err());
-    let other = data_dir_from_env().filter(|_| is_absent).map(|own| own.join(&dir));
-    other.filter(|other| other.exists() || access(".", Access::WRITE_OK).is_err()).unwrap_or(dir)
+    match data_dir_from_env() {
+        Some(volume) if is_absent => volume.join(dir),
+        _ => dir,
+    }
 }
 
 fn data_dir_from_env() -> Option<PathBuf> {

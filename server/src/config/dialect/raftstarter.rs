@@ -27,7 +27,7 @@ pub(crate) struct Args {
     #[arg(long, env = "NODE_ID", value_name = "NAME")]
     node_id: Option<String>,
 
-    /// Directory for all durable data [default: /tmp/<NODE_ID>]
+    /// Directory for all durable data [default: /tmp/<NODE_ID>, or QUORATE_DATA_DIR if that is set]
     #[arg(long, env = "STATE_DIR", value_name = "DIR")]
     state_dir: Option<PathBuf>,
 
@@ -78,7 +78,7 @@ impl Args {
         let ignored = self.overridden_by(&peer_advertise);
         let peer_listen = vec![address("RAFT_ADDR", &self.raft_addr, self.raft_port)?];
         let listen = address("HTTP_ADDR", &self.http_addr, self.http_port)?;
-        let default_dir = || PathBuf::from("/tmp").join(name.replace('/', "_"));
+        let default_dir = || default_state_dir(&name);
         let settings = NodeSettings {
             storage: match self.kv_store {
                 StoreBackend::Boltdb => Storage::Dir(self.state_dir.map_or_else(default_dir, super::resolve_data_dir)),
@@ -120,6 +120,16 @@ impl Args {
         let port = self.raft_advertise_port.filter(|port| *port != dialled.port()).map(|_| "RAFT_ADVERTISE_PORT");
         let why = format!("peers dial this node's entry in PEERS, {dialled}");
         host.into_iter().chain(port).map(|variable| IgnoredSetting::new(variable, &why)).collect()
+    }
+}
+
+/// `QUORATE_DATA_DIR`, which is the image's volume, unless the node already has a directory in raft-starter's place.
+/// The name is not part of that path, because the default name changes with the container.
+fn default_state_dir(name: &str) -> PathBuf {
+    let original = PathBuf::from("/tmp").join(name.replace('/', "_"));
+    match super::data_dir_from_env() {
+        Some(volume) if !original.exists() => volume,
+        _ => original,
     }
 }
 
