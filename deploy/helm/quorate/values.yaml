@@ -81,6 +81,7 @@ backup:
   schedule: "17 3 * * *"
   keep: 14
   # Room for one more than `keep`: the oldest backup is removed when the next is complete.
+  # After a restore, the earlier backups stay as well, until you delete them.
   size: 20Gi
   className: ""
   # Use this volume claim instead of creating one.

@@ -56,7 +56,8 @@ enum CliCommand {
         /// The file format; etcdutl can restore that of etcd, too
         #[arg(long, default_value = "quorate")]
         format: BackupFormat,
-        /// Treat FILE as a directory: write a timestamped backup there, then remove all but the newest N
+        /// Treat FILE as a directory: write a timestamped backup there, then remove all but this cluster's newest N.
+        /// A backup without keys replaces none that has keys
         #[arg(long, value_name = "N")]
         keep: Option<NonZeroUsize>,
         #[command(flatten)]

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::SystemTime;
 
-use e2e::{Cluster, output, quorate};
+use e2e::{Cluster, cli_ok, output, quorate};
 
 fn path(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(file)
@@ -125,9 +125,17 @@ fn the_job_keeps_the_newest_backups_and_removes_none_if_it_fails() {
     fs::create_dir(&dir).expect("the test's directory is writable");
     let create = |name: &str| File::create(dir.join(name)).expect("the test's directory is writable");
     let old: Vec<_> = (10..25).map(|day| format!("quorate-2001-01-{day}T031700Z.backup")).collect();
-    let others = ["monday.backup".to_owned(), "quorate-2000-01-02T031700Z.backup.2.part".to_owned()];
-    for name in others.iter().chain(&old) {
+    // The last one is unreadable, so it may be the backup of another cluster.
+    let others = ["monday.backup", "quorate-2000-01-02T031700Z.backup.2.part", "quorate-2000-01-03T031700Z.backup"]
+        .map(str::to_owned);
+    for name in &others {
         drop(create(name));
+    }
+    let backup = cluster.directory().path().join("backup");
+    cli_ok(&cluster.nodes[0], &format!("backup {}", backup.display()));
+    let copy_backup = |name: &str| fs::copy(&backup, dir.join(name)).expect("the test's directory is writable");
+    for name in &old {
+        copy_backup(name);
     }
     create("quorate-2000-01-01T031700Z.backup.1.part").set_modified(SystemTime::UNIX_EPOCH).expect("it is ours");
     let (code, text) = job();
@@ -136,7 +144,7 @@ fn the_job_keeps_the_newest_backups_and_removes_none_if_it_fails() {
     assert!(kept.pop().is_some_and(|new| text.contains(&new)), "{text}");
     assert_eq!(kept, [&others[..], &old[2..]].concat());
 
-    create(&old[0]);
+    copy_backup(&old[0]);
     let before = names();
     cluster.nodes[0].kill();
     assert_eq!(job().0, Some(1));

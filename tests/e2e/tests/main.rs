@@ -2,6 +2,7 @@
 
 mod absences;
 mod auth;
+mod backup_rotation;
 mod bad_command_lines;
 mod bad_requests;
 mod catch_up;

@@ -12,13 +12,13 @@
 //!         REPLACED  | length u32 | a history row's key
 //! ```
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Included, Unbounded};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use prost::Message as _;
-use quorate_core::{LogId, StateRef, Value, probe};
+use quorate_core::{LogId, NodeId, StateRef, Value, probe};
 
 use super::bolt::{BoltLayout, BoltWriter};
 use super::error::{EtcdResult, corrupt};
@@ -113,16 +113,16 @@ impl SnapshotWriter {
         state: &dyn StateRef,
         applied: LogId,
         time: Duration,
-        members: Vec<String>,
+        members: BTreeMap<NodeId, String>,
         scratch: &Scratch,
     ) -> EtcdResult<Self> {
         let sorter = ExternalSorter::new(scratch);
         let mut list = EntryList { sorter, files: ValueFiles::default(), last_revision: 0, result: Ok(()) };
-        list.add_keys(state);
+        let has_keys = list.add_keys(state);
         list.add_meta(state, applied);
         list.add_leases(state);
         list.add_auth(state);
-        extras::export(state, time, members, &mut |key, value| {
+        extras::export(state, time, members, has_keys, &mut |key, value| {
             list.add(schema::QUORATE, &[key], &[&[INLINE], value]);
             std::mem::replace(&mut list.result, Ok(()))
         })?;
@@ -307,14 +307,16 @@ impl EntryList {
         self.add_change(at, key, &[&[kind], &(len as u32).to_be_bytes(), source])
     }
 
-    /// Adds what etcd would keep after the same compaction.
-    fn add_keys(&mut self, state: &dyn StateRef) {
+    /// Adds what etcd would keep after the same compaction. Returns whether any key is live.
+    fn add_keys(&mut self, state: &dyn StateRef) -> bool {
+        let mut has_keys = false;
         let revision = crate::revision(state);
         let compacted = compacted(state, revision);
         let visible = Visible::now(state);
         KeyRange::From(Bytes::new()).scan(state, RECORD, &mut |row, record| {
             let (key, Some(record)) = (row.slice(1..), Record::decode(record)) else { return true };
             let deleted = visible.deleted_at(&key, &record);
+            has_keys |= deleted.is_none();
             if let Some(main) = deleted.filter(|deleted| *deleted >= compacted) {
                 // The delete is not swept yet, so it has no history row.
                 probe!("etcd snapshot: it includes a delete that is not swept yet");
@@ -340,6 +342,7 @@ impl EntryList {
         if self.last_revision < revision && revision > 1 {
             self.add_change(Revision { main: revision, sub: 0 }, &[], &[&[INLINE]]);
         }
+        has_keys
     }
 
     /// With a term and without a storage version, etcd takes the schema to be that of 3.5, which 3.4 can read, too.

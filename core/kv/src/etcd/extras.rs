@@ -8,12 +8,13 @@
 //!
 //! etcd keeps the bucket when it runs on the snapshot. The bucket is then outdated, and is ignored.
 
+use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
 use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_core::StateRef;
+use quorate_core::{NodeId, StateRef};
 
 use super::bolt::BoltReader;
 use super::error::{EtcdResult, corrupt};
@@ -40,13 +41,22 @@ pub(super) struct Header {
     limits: Bytes,
     #[prost(string, repeated, tag = "5")]
     pub(super) members: Vec<String>,
+    /// The ids of these members; empty if `dd2b5f45` or an earlier release wrote the snapshot.
+    #[prost(fixed64, repeated, tag = "6")]
+    pub(super) node_ids: Vec<u64>,
+    #[prost(bool, tag = "7")]
+    pub(super) has_keys: bool,
 }
 
 impl Header {
+    /// The header as it was written, if there is one.
+    pub(super) fn stored(db: &BoltReader) -> EtcdResult<Option<Self>> {
+        db.get(QUORATE, HEADER)?.map(|bytes| schema::decode("Quorate's header", bytes)).transpose()
+    }
+
     /// The header, unless it is missing, or the store has changed since it was written.
     pub(super) fn read(db: &BoltReader, revision: u64, auth: AuthStatus) -> EtcdResult<Option<Self>> {
-        let header = db.get(QUORATE, HEADER)?.map(|bytes| schema::decode::<Self>("Quorate's header", bytes));
-        Ok(header.transpose()?.filter(|header| (header.revision, header.auth_revision) == (revision, auth.revision)))
+        Ok(Self::stored(db)?.filter(|header| (header.revision, header.auth_revision) == (revision, auth.revision)))
     }
 
     pub(super) fn time(&self) -> Duration {
@@ -71,13 +81,22 @@ fn prefixes() -> impl Iterator<Item = &'static [u8]> {
 pub(super) fn export(
     state: &dyn StateRef,
     time: Duration,
-    members: Vec<String>,
+    members: BTreeMap<NodeId, String>,
+    has_keys: bool,
     each: &mut impl FnMut(&[u8], &[u8]) -> EtcdResult<()>,
 ) -> EtcdResult<()> {
     let limits = crate::usage(state).settings.map(|settings| KvCommand::SetLimits(settings).encode());
     let revision = crate::revision(state).max(1);
     let auth_revision = AuthStatus::read(state).revision;
-    let header = Header { revision, auth_revision, time_ns: nanos(time), limits: limits.unwrap_or_default(), members };
+    let header = Header {
+        revision,
+        auth_revision,
+        time_ns: nanos(time),
+        limits: limits.unwrap_or_default(),
+        node_ids: members.keys().map(|id| id.0).collect(),
+        members: members.into_values().collect(),
+        has_keys,
+    };
     let mut result = each(HEADER.as_bytes(), &header.encode_to_vec());
     for prefix in prefixes() {
         state.range(Included(prefix), Excluded(&after_prefix(prefix)), &mut |key, value| {

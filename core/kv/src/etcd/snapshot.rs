@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use quorate_core::NodeId;
 use quorate_core::disk::File;
 
 use super::bolt::{self, BoltReader};
 use super::convert::{Conversion, Revisions, Summary};
 use super::error::{EtcdResult, corrupt};
+use super::extras::Header;
 use super::sha256::Sha256;
 use super::staging::{Scratch, StagedState};
 use crate::tuning::ETCD_FILES;
@@ -98,6 +100,16 @@ impl EtcdSnapshot {
     /// Without a hash, the file is a copy of a member's database. It may lack writes that were only in the WAL.
     pub fn has_hash(&self) -> bool {
         self.has_hash
+    }
+
+    /// The members of the cluster that wrote the snapshot, and whether it had keys. There are no members unless Quorate
+    /// has recorded them.
+    ///
+    /// # Errors
+    /// The file cannot be read, or is corrupt.
+    pub fn origin(&self) -> EtcdResult<(Vec<NodeId>, bool)> {
+        let header = Header::stored(&self.db)?.unwrap_or_default();
+        Ok((header.node_ids.into_iter().map(NodeId).collect(), header.has_keys))
     }
 
     /// Converts the snapshot. The users' token secrets are derived from `secret`, which must be random.

@@ -1,5 +1,6 @@
 //! A backup as the input of a command: a file or a pipe, in Quorate's format or in etcd's.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -8,7 +9,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate::inside::tokio::RealDisk;
 use quorate::inside::{BackupPieces, read_pieces};
+use quorate_core::NodeId;
 use quorate_core::disk::{self, Disk, OpenMode};
+use quorate_core::snapshot::BackupVerifier;
+use quorate_kv::Contents;
 use quorate_kv::etcd::{
     EtcdResult, EtcdSnapshot, Revisions, Scratch, SnapshotHash, StagedState, Summary, is_etcd_snapshot, is_marker,
 };
@@ -25,6 +29,14 @@ pub(super) struct BackupFile {
     start: Bytes,
     /// The same file for reads at any position; `None` for a pipe.
     seekable: Option<Arc<dyn disk::File>>,
+}
+
+/// What a backup tells about its cluster. It has no cluster id.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Origin {
+    /// The members, if they are known. Node ids are random and never used again, so they identify the cluster.
+    pub(super) nodes: BTreeSet<NodeId>,
+    pub(super) has_keys: bool,
 }
 
 /// A converted etcd snapshot.
@@ -84,6 +96,29 @@ impl BackupFile {
         Box::new(
             std::iter::once(Ok(self.start)).chain(rest).take_while(|piece| !piece.as_ref().is_ok_and(Bytes::is_empty)),
         )
+    }
+
+    /// Reads only as much as it needs. So a key counts even if a large delete has yet to sweep it.
+    pub(super) fn origin(self) -> io::Result<Origin> {
+        if let Some(file) = self.seekable.clone().filter(|_| self.is_etcd_snapshot()) {
+            let origin = EtcdSnapshot::open_unchecked(file).and_then(|snapshot| snapshot.origin());
+            let (nodes, has_keys) = origin.map_err(io::Error::other)?;
+            return Ok(Origin { nodes: nodes.into_iter().collect(), has_keys });
+        }
+        let mut verifier = BackupVerifier::default();
+        let mut contents = Contents::default();
+        let mut pieces = self.into_pieces();
+        // The history follows the keys.
+        while contents.keys == 0 && contents.changes == 0 {
+            let Some(piece) = pieces.next() else {
+                verifier.finish().map_err(io::Error::other)?;
+                break;
+            };
+            verifier.push_and_visit_pairs(&piece?, |row, value| contents.add(row, value)).map_err(io::Error::other)?;
+        }
+        let members =
+            verifier.manifest().into_iter().flat_map(|manifest| manifest.membership.membership.members.keys());
+        Ok(Origin { nodes: members.copied().collect(), has_keys: contents.keys > 0 })
     }
 
     /// Identifies the content.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::LogId;
 use quorate_core::snapshot::BackupVerifier;
+use quorate_core::{LogId, NodeId};
 use quorate_kv::etcd::{Scratch, SnapshotWriter, StagedState};
 
 pub type Rows = BTreeMap<Bytes, Bytes>;
@@ -44,7 +44,8 @@ pub fn put_entry(key: &str, value: &str) -> Vec<u8> {
 /// The snapshot of a state that includes the entries up to `index`.
 pub fn snapshot(state: &Rows, index: u64, time: Duration, scratch: &Scratch) -> Vec<u8> {
     let mut writer =
-        SnapshotWriter::new(state, LogId::new(1, index), time, vec!["a".to_owned()], scratch).expect("it sorts");
+        SnapshotWriter::new(state, LogId::new(1, index), time, [(NodeId(1), "a".to_owned())].into(), scratch)
+            .expect("it sorts");
     let file =
         std::iter::from_fn(|| writer.next_part(state).expect("the state is readable")).collect::<Vec<_>>().concat();
     assert_eq!(file.len() as u64, writer.total_bytes());

@@ -46,7 +46,8 @@ impl Service {
             let scratch = scratch.clone();
             let planned = Runtime::spawn_blocking(move || {
                 let applied = scanned.applied().unwrap_or_default();
-                let members = scanned.membership().members.values().map(|member| member.name.clone()).collect();
+                let members =
+                    scanned.membership().members.iter().map(|(id, member)| (*id, member.name.clone())).collect();
                 // The permit is held until the scan ends, even if the caller is cancelled.
                 (scanned.query(|state| SnapshotWriter::new(state, applied, scanned.time(), members, &scratch)), permit)
             });
