@@ -158,7 +158,7 @@ pub mod inside {
     pub use crate::node::inspect::{discard_data_on, has_data, has_data_on, inspect_on, is_node_file};
     pub use crate::node::{
         BackupPieces, FanoutError, InitialCopy, InitialData, SlowForwarded, Stopwatch, UnrepairedValue, WriteTimes,
-        check_peer_security, read_bootstrap, read_pieces, restore_copy_on, restore_on,
+        check_peer_security, is_removed, read_bootstrap, read_pieces, restore_copy_on, restore_on, was_removed,
     };
     pub use crate::platform::bucket::{Bucket, ListedObject, ListingPage, ObjectBody};
     pub use crate::platform::{DynDisk, DynNet, DynPlatform, DynWake, Moment, Platform, RowMeter, Runtime, Spawner};

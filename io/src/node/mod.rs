@@ -78,11 +78,12 @@ pub use leadership::Fence;
 pub use members::{MemberError, NewMember};
 pub use metrics::{Metrics, PeerMetrics};
 pub(crate) use on_tokio::{Keys, RealDisk, open_bucket, read_text};
-pub use on_tokio::{check_peer_security, restore, restore_with_layout};
+pub use on_tokio::{check_peer_security, restore, restore_with_layout, was_removed};
 pub use reads::Applied;
 pub use repair::UnrepairedValue;
 pub(crate) use start::directory::RESTORE_MARKER;
 pub use status::{ClusterStatus, Health, Leadership, LeadershipWatch};
+pub use stop::is_removed;
 pub use tracker::{DiskLatency, MissingPeer};
 pub use writes::{SlowForwarded, Stopwatch, WriteTimes};
 

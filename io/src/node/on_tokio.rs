@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
@@ -9,8 +10,9 @@ use futures_util::future::BoxFuture;
 use quorate_core::{Layout, StateMachine};
 
 use super::backup::restore_on;
+use super::start::removal;
 use super::{Node, NodeConfig, RestoreError, Restored, StartError};
-use crate::platform::DynDisk;
+use crate::platform::{DynDisk, DynPlatform, Platform};
 pub(crate) use crate::tokio::{BoundListener, Keys, RealDisk, TokioPlatform, open_bucket, read_text};
 use crate::tokio::{Protection, warn_if_accessible};
 
@@ -101,6 +103,23 @@ fn start(config: NodeConfig, machine: Arc<dyn StateMachine>) -> BoxFuture<'stati
 /// The node would not start.
 pub fn check_peer_security(config: &NodeConfig) -> Result<(), StartError> {
     peer_security(&config.clone().with_defaults()?).map(drop)
+}
+
+/// Whether a peer reports within `timeout` that the node in the data directory was removed. It must not be running.
+///
+/// # Errors
+/// The configuration is invalid, or the directory is in use or unreadable.
+pub fn was_removed(
+    config: NodeConfig,
+    machine: Arc<dyn StateMachine>,
+    timeout: Duration,
+) -> BoxFuture<'static, Result<bool, StartError>> {
+    Box::pin(async move {
+        let config = config.with_defaults()?;
+        let real = TokioPlatform::listening(None, peer_security(&config)?);
+        let platform = DynPlatform::new(RealDisk, real.net().clone());
+        removal::ask_peers(&platform, &config, machine, timeout).await
+    })
 }
 
 fn peer_security(config: &NodeConfig) -> Result<Protection, StartError> {

@@ -11,6 +11,7 @@
 //! | the directory is unlocked, if no write is pending | |
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
@@ -22,6 +23,7 @@ use crate::platform::{AsyncRuntime, Platform, Runtime, Select2};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
 use crate::sync::lock;
+use crate::transport::{PeerClient, PeerTarget};
 use crate::tuning::node::{LEADERSHIP, STOP};
 
 impl<P: Platform> Node<P> {
@@ -90,6 +92,23 @@ impl<P: Platform> Node<P> {
         }
         life.ended().await
     }
+}
+
+/// Whether a node that is about to stop was removed. It may not have learned that yet, so it asks its peers, and waits
+/// at most `timeout` for them.
+pub fn is_removed(node: &Node, timeout: Duration) -> BoxFuture<'_, bool> {
+    Box::pin(async move {
+        let NodeInner { ctx, life, .. } = &*node.inner;
+        if life.is_leaving() || matches!(life.failure(), Some(StopError::Removed(_))) {
+            return true;
+        }
+        let state = ctx.consensus.soft_state();
+        let others = state.others().map(|(id, member)| PeerTarget { node: Some(id), addrs: member.peer_addrs.clone() });
+        let with_hints = |peer: PeerTarget| PeerTarget { addrs: ctx.transport.addrs(&peer), ..peer };
+        let peers: Vec<_> = others.map(with_hints).collect();
+        let client = PeerClient::new(ctx.platform.clone(), ctx.identity.clone(), ctx.config.transport.clone());
+        client.is_reported_removed(&peers, timeout).await
+    })
 }
 
 impl NodeInner {

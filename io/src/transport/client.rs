@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use futures_util::Stream;
+use futures_util::stream::{FuturesUnordered, Stream, StreamExt};
 use openraft_rt::{AsyncRuntime, Instant};
 use quorate_core::wire::{AppendRequest, PullProgress, Purpose, Request, Response, ResponseEnvelope};
 use quorate_core::{LogId, NodeId, probe};
@@ -237,6 +237,14 @@ impl PeerClient {
     ) -> Result<PullStream, CallError> {
         let connection = self.connection(target, Purpose::Bulk, timeout).await?;
         PullStream::begin(connection.open_stream()?, self.config(), at_least, resume)
+    }
+
+    /// Whether any of these peers reports within `timeout` that this node was removed. Only a handshake tells, so the
+    /// client must not be connected yet.
+    pub(crate) async fn is_reported_removed(&self, peers: &[PeerTarget], timeout: Duration) -> bool {
+        let dials: FuturesUnordered<_> =
+            peers.iter().map(|peer| self.connection(peer, Purpose::Bulk, timeout)).collect();
+        dials.any(|dialled| std::future::ready(dialled.is_err_and(|error| error.is_removal()))).await
     }
 
     /// Closes the connections to a node that is no longer a member, and forgets it.

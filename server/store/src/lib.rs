@@ -130,7 +130,7 @@ pub mod inside {
     pub use crate::http::{ByteStream, StreamServer};
     #[cfg(feature = "api")]
     pub use crate::lifecycle::listeners::{Endpoint, ListenerConfig, ListenerKind, ListenerTls};
-    pub use crate::lifecycle::{BindError, Bound, DirectoryReport, LocalChecks, Settings};
+    pub use crate::lifecycle::{BindError, Bound, DirectoryReport, LocalChecks, Settings, node_files_in};
     #[cfg(feature = "api")]
     pub use crate::messages as etcd_messages;
     pub use crate::migration::Migration;

@@ -37,6 +37,7 @@ mod newer_data;
 mod operator_log;
 mod peer_port;
 mod released_data;
+mod removed_member;
 mod scenarios;
 mod shutdown;
 mod single_node;

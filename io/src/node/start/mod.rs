@@ -5,6 +5,7 @@ mod force;
 mod install;
 mod open;
 mod rebuild;
+pub(crate) mod removal;
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};

@@ -102,7 +102,7 @@ impl Recovery<'_> {
 
     /// The nodes that may have the state, in order: the latest known members, those of the bootstrap record, and the
     /// configured addresses. Empty if this node is the only member of a forced cluster.
-    fn sources(&self, log: &LogSummary) -> Vec<PeerTarget> {
+    pub(super) fn sources(&self, log: &LogSummary) -> Vec<PeerTarget> {
         if force::is_sole_member(self.config, &self.records) {
             return Vec::new();
         }
@@ -120,6 +120,19 @@ impl Recovery<'_> {
             .collect()
     }
 
+    /// A client with this node's identity, for a process that takes no part in consensus.
+    pub(super) fn peer_client(&self, log: &LogSummary) -> PeerClient {
+        let identity = SharedIdentity::new(LocalIdentity {
+            cluster_id: self.records.cluster(),
+            node_id: log.identity.node_id,
+            // This start's boot epoch becomes durable only when the log is opened.
+            process: Process { boot_epoch: log.boot_epoch, ..Process::default() },
+            name: self.config.name.clone(),
+            membership: self.records.admission.map(|admission| admission.at),
+        });
+        PeerClient::new(self.platform.clone(), identity, self.config.transport.clone())
+    }
+
     /// Returns whether a peer had the state. Gives up after the bootstrap grace period, and only if this node is to
     /// force a new cluster, or can continue with its old store.
     async fn pull_from(
@@ -132,15 +145,7 @@ impl Recovery<'_> {
         let started = Moment::now();
         let is_forced = force::is_pending(self.config, &self.records);
         self.store_dir.run(directory::remove_unfinished).await?;
-        let identity = SharedIdentity::new(LocalIdentity {
-            cluster_id: self.records.cluster(),
-            node_id: log.identity.node_id,
-            // This start's boot epoch becomes durable only when the log is opened.
-            process: Process { boot_epoch: log.boot_epoch, ..Process::default() },
-            name: self.config.name.clone(),
-            membership: self.records.admission.map(|admission| admission.at),
-        });
-        let peers = PeerClient::new(self.platform.clone(), identity, self.config.transport.clone());
+        let peers = self.peer_client(log);
         loop {
             for source in sources {
                 let mut partial: Option<SnapshotReceiver> = None;

@@ -15,6 +15,7 @@ mod host;
 pub(crate) mod listeners;
 mod member_directory;
 mod preflight;
+mod removed_member;
 mod settings;
 
 use std::sync::{Arc, Mutex, OnceLock};
@@ -32,6 +33,8 @@ pub(crate) use self::frontend::AppRoutes;
 use self::frontend::Frontend;
 use self::host::LocalHost;
 pub use self::preflight::{DirectoryReport, LocalChecks};
+use self::removed_member::StartGuard;
+pub use self::removed_member::node_files_in;
 pub use self::settings::{BindError, Settings};
 use crate::handle::{Instance, Store};
 use crate::observability::metrics::{CountingKv, MetricsExporter};
@@ -51,6 +54,7 @@ pub struct Bound {
     frontend: Option<Frontend>,
     etcd_locks: Option<EtcdLocks>,
     seal: Option<EtcdSeal>,
+    start_guard: Option<StartGuard>,
 }
 
 /// Checks the data directory, converts that of etcd if the settings say so, and binds the listeners.
@@ -63,7 +67,7 @@ pub(crate) async fn bind(mut settings: Settings, routes: Option<AppRoutes>) -> R
     foreign_data::check(&settings.node.storage)?;
     let mut frontend = Frontend::new(&settings, routes)?;
     let etcd_locks = etcd_files::lock(&settings).await?;
-    member_directory::follow_change(&mut settings).await?;
+    let start_guard = member_directory::follow_change(&mut settings).await?;
     let seal = match etcd_locks {
         Some(_) => settings.migration.prepare(&DynDisk::new(RealDisk), &mut settings.node).await?,
         None => None,
@@ -71,7 +75,7 @@ pub(crate) async fn bind(mut settings: Settings, routes: Option<AppRoutes>) -> R
     let is_migrating = settings.migration.is_enabled && seal.is_some();
     let memory = MemoryPool::for_limit(settings.options.budgets.memory_bytes);
     frontend.bind(&mut settings, &memory, is_migrating).await?;
-    Ok(Bound { settings, memory, frontend: Some(frontend), etcd_locks, seal })
+    Ok(Bound { settings, memory, frontend: Some(frontend), etcd_locks, seal, start_guard })
 }
 
 /// The error message for a setting that this build does not support.
@@ -89,6 +93,7 @@ impl Bound {
         Box::pin(async move {
             let machine = Arc::new(CountingKv::default());
             let node = Node::start(self.settings.node.clone(), machine.clone()).await?;
+            self.start_guard = None;
             log_archive(&node);
             if self.settings.has_etcd_marker {
                 member_directory::mark(&self.settings.node.storage).await;
@@ -210,10 +215,17 @@ async fn shut_down(service: Service, mut resources: Resources) -> Result<(), Sto
         service.node().resign().await;
         resources.frontend.stopped().await;
         resources.tasks.shutdown().await;
-        // A copy of member/ from this run is outdated now. A pending seal would write the same file.
-        if let Some(storage) = resources.marked.as_ref().filter(|_| service.is_sealed()) {
-            drop(tokio::time::timeout(MARK_TIMEOUT, member_directory::mark_if_unchanged(storage)).await);
+        // A pending seal would write to member/, too.
+        let Some(storage) = resources.marked.as_ref().filter(|_| service.is_sealed()) else {
+            return service.node().stop().await;
+        };
+        if member_directory::is_removed(service.node()).await {
+            let stopped = service.node().stop().await;
+            member_directory::stow(storage).await;
+            return stopped;
         }
+        // A copy of member/ from this run is outdated now.
+        drop(tokio::time::timeout(MARK_TIMEOUT, member_directory::mark_if_unchanged(storage)).await);
         service.node().stop().await
     });
     let stopped = stopped.await;

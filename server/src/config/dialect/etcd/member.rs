@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use quorate::{InitialState, Storage};
 use quorate_core::admission;
 use quorate_core::bootstrap::{self, DEFAULT_TOKEN};
-use quorate_store::inside::Migration;
 use quorate_store::inside::util::address::Address;
 use quorate_store::inside::util::socket_url::SocketUrl;
 use quorate_store::inside::util::url::Url;
+use quorate_store::inside::{Migration, node_files_in};
 
 use super::values::{FlagValues, NO_PEER_SOCKETS};
 use crate::config::dialect::resolve_data_dir;
@@ -23,8 +23,9 @@ pub(super) fn settings(flags: &mut FlagValues) -> ConfigResult<NodeSettings> {
     }
     let dir = data_dir(flags);
     let initial_state = flags.parsed("initial-cluster-state", parse_state)?;
-    let is_etcds = Migration::is_etcd_directory(&dir);
-    let is_member = is_etcds || has_cluster(&dir);
+    let files = node_files_in(&dir);
+    let is_etcds = Migration::is_etcd_directory(&files);
+    let is_member = is_etcds || has_cluster(&files);
     let bootstraps = initial_state == InitialState::New && !is_member;
     let list = match initial_cluster(flags) {
         Err(_) if is_etcds => {
@@ -55,7 +56,7 @@ pub(super) fn settings(flags: &mut FlagValues) -> ConfigResult<NodeSettings> {
 
 /// etcd uses discovery only for its first start, and installations keep the flags.
 pub(super) fn discard_discovery(flags: &mut FlagValues) {
-    if Migration::is_etcd_directory(&data_dir(flags)) {
+    if Migration::is_etcd_directory(&node_files_in(&data_dir(flags))) {
         for name in ["discovery", "discovery-srv", "discovery-endpoints", "discovery-token"] {
             flags.discard(name, "the members are those in the data");
         }
