@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 
 use crate::config::{ConfigError, LogOutput};
 
@@ -36,7 +37,9 @@ fn open(output: &LogOutput) -> Result<Box<dyn Write + Send>, ConfigError> {
         LogOutput::File(path) => {
             let usage =
                 |error| format!("--log-outputs {path:?}: {error}; name a file that this user may write, or stderr");
-            Box::new(File::options().create(true).append(true).open(path).map_err(usage).map_err(ConfigError::Usage)?)
+            // The log names keys, users and clients.
+            let file = File::options().create(true).append(true).mode(0o600).open(path);
+            Box::new(file.map_err(usage).map_err(ConfigError::Usage)?)
         }
     })
 }

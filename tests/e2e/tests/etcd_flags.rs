@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -49,6 +50,8 @@ fn readiness_is_reported_to_systemd_and_the_log() {
     assert_eq!(node.wait().code(), Some(0));
 
     let log = fs::read_to_string(directory.path().join("file.log")).expect("it was written");
+    let mode = fs::metadata(directory.path().join("file.log")).expect("it was written").permissions().mode();
+    assert_eq!(mode & 0o777, 0o600);
     assert!(log.contains(READY) && node.log().contains(&log), "{log}");
     assert_eq!(log.matches("--snapshot-count has no effect").count(), 1, "{log}");
     for line in log.lines() {
