@@ -21,8 +21,7 @@ pub struct Correction {
 /// contacted the member for a long time.
 pub fn correction(record: &Member, actual: &Member, listener: Option<&String>, no_leader: bool) -> Option<Correction> {
     let with_listener: Vec<_> = actual.peer_addrs.iter().chain(listener).cloned().collect();
-    let advertises = !actual.peer_addrs.is_empty();
-    let has_moved = advertises && record.peer_addrs != actual.peer_addrs && record.peer_addrs != with_listener;
+    let has_moved = record.peer_addrs != actual.peer_addrs && record.peer_addrs != with_listener;
     // An initial cluster has no API addresses; announcements carry them.
     let api_has_moved = !record.api_addrs.is_empty() && record.api_addrs != actual.api_addrs;
     let is_unreached = no_leader && listener.is_some() && record.peer_addrs != with_listener;
@@ -33,7 +32,7 @@ pub fn correction(record: &Member, actual: &Member, listener: Option<&String>, n
         (false, true) => actual.peer_addrs.clone(),
         (false, false) => record.peer_addrs.clone(),
     };
-    let is_wrong = is_upgraded || (advertises && (has_moved || api_has_moved || is_unreached || is_renamed));
+    let is_wrong = is_upgraded || has_moved || api_has_moved || is_unreached || is_renamed;
     is_wrong.then_some(Correction { peer_addrs, is_unreached, is_renamed, is_upgraded })
 }
 
@@ -57,7 +56,7 @@ mod tests {
         let rows = [
             (at("a"), at("a"), None, false, None),
             (at("a"), at("b"), None, false, Some("b")),
-            (at("a"), at(""), None, false, None),
+            (at("a"), at(""), None, false, Some("")),
             (at("a"), at("a"), None, true, None),
             (at("a"), at("a"), Some("l"), false, None),
             (at("a"), at("a"), Some("l"), true, Some("a l unreached")),
@@ -66,8 +65,8 @@ mod tests {
             (at("a"), api("x"), None, false, None),
             (api("x"), api("y"), None, false, Some("a")),
             (at("a l"), renamed("a"), Some("l"), false, Some("a l renamed")),
-            (at("a"), renamed(""), None, false, None),
-            (at("a"), Member { machine_version: 9, ..at("") }, None, false, Some("a upgraded")),
+            (at(""), renamed(""), None, false, Some(" renamed")),
+            (at("a"), Member { machine_version: 9, ..at("a") }, None, false, Some("a upgraded")),
             (at("a"), Member { feature_level: 9, ..at("b") }, None, false, Some("b upgraded")),
         ];
         for (row, (record, actual, listener, no_leader, expected)) in rows.into_iter().enumerate() {

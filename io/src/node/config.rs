@@ -20,7 +20,7 @@ use crate::store::Thresholds;
 use crate::transport::TransportConfig;
 
 /// Any free loopback port.
-const ANY_PORT: &str = "127.0.0.1:0";
+pub(super) const ANY_PORT: &str = "127.0.0.1:0";
 /// Longer durations are clamped to this, so that adding them to an instant cannot overflow.
 pub(super) const TIME_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
@@ -57,7 +57,7 @@ pub enum InitialState {
 /// ```
 /// use quorate::NodeConfig;
 ///
-/// // A single node.
+/// // A single node, which opens no port.
 /// NodeConfig::durable("n1", "data/n1");
 ///
 /// // One of three nodes that bootstrap a cluster. Each gets the same list, and they start in any order.
@@ -80,6 +80,9 @@ pub struct NodeConfig {
     pub storage: Storage,
     /// The `host:port` on which to listen for peers. Defaults to this node's first address in the initial cluster, or
     /// else a free loopback port. A comma-separated list is allowed, and requires `peer_addrs`.
+    ///
+    /// A *lone* node opens no port: it has no address, no initial cluster, nothing to join, and no other member. Set
+    /// this to let others join it.
     pub peer_listen: Option<String>,
     /// The `host:port` addresses advertised to peers. If empty, they default to this node's addresses in the initial
     /// cluster, or else its listen address.
@@ -312,13 +315,16 @@ impl NodeConfig {
         for time in [&mut self.request_timeout, &mut self.bootstrap_grace] {
             *time = (*time).min(TIME_MAX);
         }
-        let listed = self.initial_cluster.members.get(&self.name).cloned().unwrap_or_default();
-        let listen = self.peer_listen.get_or_insert_with(|| listed.first().cloned().unwrap_or(ANY_PORT.to_owned()));
-        if self.peer_addrs.is_empty() {
-            self.peer_addrs = if listed.is_empty() { vec![listen.clone()] } else { listed };
+        if !self.is_lone() {
+            let listed = self.initial_cluster.members.get(&self.name).cloned().unwrap_or_default();
+            let listen = self.peer_listen.get_or_insert_with(|| listed.first().cloned().unwrap_or(ANY_PORT.to_owned()));
+            if self.peer_addrs.is_empty() {
+                self.peer_addrs = if listed.is_empty() { vec![listen.clone()] } else { listed };
+            }
         }
-        // No cluster can claim a node on an ephemeral port.
-        let can_be_first = self.join.is_empty() && self.initial_state == InitialState::New && !listen.ends_with(":0");
+        // No cluster can claim a node without a fixed port.
+        let has_fixed_port = self.peer_listen.as_ref().is_some_and(|listen| !listen.ends_with(":0"));
+        let can_be_first = self.join.is_empty() && self.initial_state == InitialState::New && has_fixed_port;
         let members = &self.initial_cluster.members;
         // Such a node expects to lose its data, and has no other initial member to ask whether a cluster exists.
         let replaces_alone = self.replace_lost_member && members.len() == 1 && self.initial_data.is_none();
@@ -327,6 +333,14 @@ impl NodeConfig {
             self.initial_cluster.members.insert(self.name.clone(), self.peer_addrs.clone());
         }
         Ok(self)
+    }
+
+    /// Whether no setting names a peer, or an address for peers. [`Self::with_defaults`] does not change that.
+    pub(super) fn is_lone(&self) -> bool {
+        let has_address = self.peer_listen.is_some() || !self.peer_addrs.is_empty();
+        let has_list = self.initial_cluster.members.iter().any(|(name, addrs)| *name != self.name || !addrs.is_empty());
+        let has_cluster = !self.join.is_empty() || self.initial_state == InitialState::Existing;
+        !has_address && !has_list && !has_cluster && self.initial_data.is_none()
     }
 
     /// Replaces the listen address, whose port was 0, with the bound address.

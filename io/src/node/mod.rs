@@ -196,7 +196,8 @@ impl<P: Platform> Node<P> {
         self.inner.ctx.identity.cluster()
     }
 
-    /// The address on which this node listens for peers, with the actual port if 0 was requested.
+    /// The address on which this node listens for peers, with the actual port if 0 was requested. It is empty for a
+    /// [lone node](NodeConfig::peer_listen).
     pub fn peer_addr(&self) -> String {
         self.inner.ctx.peer_addr()
     }

@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use quorate_core::{Layout, StateMachine};
 
 use super::backup::restore_on;
+use super::config::ANY_PORT;
 use super::start::removal;
 use super::{Node, NodeConfig, RestoreError, Restored, StartError};
 use crate::platform::{DynDisk, DynPlatform, Platform};
@@ -80,21 +81,32 @@ pub async fn restore_with_layout(
 /// Neither generic nor `async`, so that the production platform is compiled once, in this crate.
 fn start(config: NodeConfig, machine: Arc<dyn StateMachine>) -> BoxFuture<'static, Result<Node, StartError>> {
     Box::pin(async move {
-        let mut config = config.with_defaults()?;
-        // The port is advertised to peers, so it must be known first.
-        let addr = config.peer_listen.clone().unwrap_or_default();
-        if config.listener.is_none() && addr.ends_with(":0") {
-            let bound = BoundListener::bind(&addr).map_err(|error| StartError::Listen { addr, error })?;
-            config.set_bound_addr(bound.addr());
-            config.listener = Some(bound);
+        if !config.is_lone() {
+            return start_once(config, machine).await;
         }
-        let platform = TokioPlatform::listening(config.listener.take(), peer_security(&config)?);
-        if let Some(dir) = config.storage.dir() {
-            warn_if_accessible(dir);
+        match start_once(config.clone(), machine.clone()).await {
+            // Only the data directory tells that the node has peers.
+            Err(StartError::Listen { .. }) => start_once(config.listen(ANY_PORT), machine).await,
+            started => started,
         }
-        let node = Node::start_on(platform, config, machine).await?;
-        Ok(node.owned())
     })
+}
+
+async fn start_once(config: NodeConfig, machine: Arc<dyn StateMachine>) -> Result<Node, StartError> {
+    let mut config = config.with_defaults()?;
+    // The port is advertised to peers, so it must be known first.
+    let addr = config.peer_listen.clone().unwrap_or_default();
+    if config.listener.is_none() && addr.ends_with(":0") {
+        let bound = BoundListener::bind(&addr).map_err(|error| StartError::Listen { addr, error })?;
+        config.set_bound_addr(bound.addr());
+        config.listener = Some(bound);
+    }
+    let platform = TokioPlatform::listening(config.listener.take(), peer_security(&config)?);
+    if let Some(dir) = config.storage.dir() {
+        warn_if_accessible(dir);
+    }
+    let node = Node::start_on(platform, config, machine).await?;
+    Ok(node.owned())
 }
 
 /// Checks the peer certificate as a start does.

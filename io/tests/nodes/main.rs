@@ -23,6 +23,7 @@ mod force;
 mod host;
 mod isolation;
 mod logged;
+mod lone;
 mod lost_volume;
 mod members;
 mod other_clusters;

@@ -174,7 +174,7 @@ fn invalid_settings_are_named_in_the_error() {
             let error = Node::start(config, Counter).await.map(drop).unwrap_err();
             assert!(error.to_string().contains(expected), "{error}");
         }
-        let mut no_timeouts = config();
+        let mut no_timeouts = config().listen("127.0.0.1:0");
         no_timeouts.request_timeout = Duration::MAX;
         no_timeouts.bootstrap_grace = Duration::MAX;
         let node = Node::start(no_timeouts, Counter).await.unwrap();

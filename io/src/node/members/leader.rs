@@ -270,6 +270,9 @@ impl MemberChanges {
         let conflict = |text: String| Err(rejected(Conflict, text));
         let target = PeerTarget { node: None, addrs: peer_addrs.to_vec() };
         let addrs = peer_addrs.join(", ");
+        if self.ctx.config.peer_listen.is_none() {
+            return conflict("this node has no port for peers; restart it with NodeConfig::listen".to_owned());
+        }
         if peer_addrs.iter().any(|addr| self.ctx.config.peer_addrs.contains(addr)) {
             // The leader would mistake itself for a process on a copy of its disk.
             return conflict(format!("{addrs} is the address of the leader itself"));

@@ -354,7 +354,11 @@ impl Node {
 
 async fn listen(node: &Node, quiet: Option<Duration>) -> Result<(), StartError> {
     let ctx = &node.inner.ctx;
-    let addr = ctx.config.peer_listen.clone().unwrap_or_default();
+    let Some(addr) = ctx.config.peer_listen.clone() else {
+        let has_peers = ctx.consensus.members().all().any(|(id, _)| id != ctx.node_id());
+        let error = std::io::Error::other("the node has peers, but no address");
+        return if has_peers { Err(StartError::Listen { addr: String::new(), error }) } else { Ok(()) };
+    };
     ctx.bind_certificates(&ctx.consensus.members());
     let service = Arc::new(PeerHandler::new(&node.inner, quiet));
     let server = PeerServer::start(&ctx.platform, &addr, ctx.identity.clone(), ctx.config.transport.clone(), service);

@@ -85,7 +85,7 @@ mod state_machine {
 
     #[tokio::test]
     async fn cluster_is_operated_as_documented() -> Result<()> {
-        let old = Node::start(NodeConfig::in_memory("old"), Counter).await?;
+        let old = Node::start(NodeConfig::in_memory("old").listen("127.0.0.1:0"), Counter).await?;
         old.write(&7).await?;
         report(&old).await?;
         assert!(apply_lag(&old) <= old.metrics().committed_index);
