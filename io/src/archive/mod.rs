@@ -32,6 +32,7 @@
 //! S3, directories and encryption need the Cargo feature `backup`.
 
 mod error;
+mod later;
 mod object;
 mod replay;
 mod restore;
@@ -47,6 +48,8 @@ use quorate_core::archive::Catalog;
 pub use quorate_core::archive::{Gap, PlanError, Point, Target, TimelineId, Timestamp, Window};
 
 pub use self::error::ArchiveError;
+#[doc(hidden)]
+pub use self::later::Later;
 pub use self::replay::Replayed;
 pub use self::restore::{ArchiveBackup, ArchiveRestored};
 pub use self::verify::{Verified, VerifyScope};

@@ -1,6 +1,5 @@
 //! Turns a replayed state into the start of a new cluster, whose revisions and fencing tokens exceed all earlier ones.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::{fmt, io};
 
@@ -67,42 +66,77 @@ impl Archive {
         machine: Arc<dyn StateMachine>,
         target: Target,
     ) -> BoxFuture<'a, Result<ArchiveRestored, ArchiveError>> {
-        Box::pin(async move {
-            let config = &config.clone().with_defaults().map_err(RestoreError::from)?;
-            let located = self.locate(target).await?;
-            let fill = |dir, jobs: Jobs| {
-                async move {
-                    let layout = machine.layout();
-                    // The marker of the restore covers these files, and this worker removes them before the marker.
-                    let scratch = ScratchStore::create(self, machine, dir, jobs.clone()).await?;
-                    let replayed = self.replay_in(scratch, located).await?;
-                    let timeline = replayed.timeline();
-                    let point = replayed.point();
-                    let ArchiveBackup { pieces, unrecorded } = replayed.into_backup().await?;
-                    let restored = restore_into(&self.disk, config, Some(layout), dir, &jobs, pieces).await?;
-                    Ok(ArchiveRestored { restored, timeline, point, unrecorded })
-                }
-            };
-            in_empty_dir(&self.disk, config, fill).await
-        })
+        Box::pin(self.restore_edited(config, machine, target, |replayed| std::future::ready(Ok(replayed))))
+    }
+
+    /// As [`restore`](Self::restore), but passes the replayed state through `edit` first.
+    ///
+    /// # Errors
+    /// Also those of `edit`.
+    #[doc(hidden)]
+    pub async fn restore_edited<E: From<ArchiveError>, F: Future<Output = Result<Replayed, E>>>(
+        &self,
+        config: &NodeConfig,
+        machine: Arc<dyn StateMachine>,
+        target: Target,
+        edit: impl FnOnce(Replayed) -> F,
+    ) -> Result<ArchiveRestored, E> {
+        let config = &config.clone().with_defaults().map_err(|error| ArchiveError::Restore(error.into()))?;
+        let located = self.locate(target).await?;
+        let fill = |dir, jobs: Jobs| {
+            async move {
+                let layout = machine.layout();
+                // The marker of the restore covers these files, and this worker removes them before the marker.
+                let scratch = ScratchStore::create(self, machine, dir, jobs.clone()).await?;
+                let replayed = edit(self.replay_in(scratch, located).await?).await.map_err(Failure)?;
+                let timeline = replayed.timeline();
+                let point = replayed.point();
+                let ArchiveBackup { pieces, unrecorded } = replayed.into_backup().await?;
+                let restored = restore_into(&self.disk, config, Some(layout), dir, &jobs, pieces).await?;
+                Ok::<_, Failure<E>>(ArchiveRestored { restored, timeline, point, unrecorded })
+            }
+        };
+        in_empty_dir(&self.disk, config, fill).await.map_err(|Failure(error)| error)
+    }
+}
+
+/// The caller's error type, which need not convert from a [`RestoreError`].
+struct Failure<E>(E);
+
+impl<E: From<ArchiveError>> From<ArchiveError> for Failure<E> {
+    fn from(error: ArchiveError) -> Self {
+        Self(error.into())
+    }
+}
+
+impl<E: From<ArchiveError>> From<RestoreError> for Failure<E> {
+    fn from(error: RestoreError) -> Self {
+        ArchiveError::Restore(error).into()
     }
 }
 
 impl Replayed {
+    /// Gives a row this value in the backup.
+    #[doc(hidden)]
+    pub fn replace_row(&mut self, row: &[u8], value: Bytes) {
+        self.replaced.insert(Bytes::copy_from_slice(&stored(row)), value);
+    }
+
     /// The state as a backup, for a restore on every member. Like [`Archive::restore`], this records in the archive
     /// that a new cluster starts. So use each such backup for only one cluster.
     ///
     /// # Errors
     /// The temporary files cannot be read, or the archive cannot be listed.
     pub async fn into_backup(self) -> Result<ArchiveBackup, ArchiveError> {
-        let Self { archive, located, state: PinnedState { mut manifest, mut chunks, view }, scratch, .. } = self;
+        let Self { archive, located, state: PinnedState { mut manifest, mut chunks, view }, scratch, replaced, .. } =
+            self;
         // Another restore may have finished during the replay.
         let records = archive.catalog_of(RestoreName::PREFIX).await?;
         let used = located.revision_max.max(records.revision_max());
         let restores = view.restores().max(located.restores_max.max(records.restores_max()).into());
         let skip = scratch.store.skip_revisions(&view, used, restores + 1)?;
-        let mut rows: BTreeMap<_, _> =
-            skip.rows.into_iter().map(|(key, row)| (Bytes::copy_from_slice(&stored(&key)), row)).collect();
+        let mut rows = replaced;
+        rows.extend(skip.rows.into_iter().map(|(key, row)| (Bytes::copy_from_slice(&stored(&key)), row)));
         // The new cluster counts its own restore.
         rows.insert(Bytes::from_static(&RESTORES), Bytes::copy_from_slice(&restores.to_le_bytes()));
         chunks.replace_rows(rows);

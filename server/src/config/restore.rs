@@ -24,6 +24,9 @@ pub(crate) struct RestoreOptions {
     /// For an archive: write a backup to this new file instead of creating a data directory; - is standard output
     #[arg(long, value_name = "FILE")]
     pub(crate) to_file: Option<PathBuf>,
+    /// For an archive: leave authentication disabled in a state from before it was enabled
+    #[arg(long)]
+    pub(crate) allow_open: bool,
     #[command(flatten)]
     pub(crate) archive: ArchiveFlags,
     #[command(flatten)]
@@ -57,6 +60,8 @@ impl RestoreOptions {
             "--every-member needs the same file on every member: write one with --to-file, and restore that"
         } else if is_archive && self.keep_revisions {
             "--keep-revisions needs an etcd snapshot, not an archive"
+        } else if !is_archive && self.allow_open {
+            "--allow-open needs the URL of an archive: a backup file has authentication as its cluster had it"
         } else if !is_archive && needs_archive {
             "a backup file has only one state; --to-revision, --to-time, --to-file, --timeline and --ignore-digests \
              need the URL of an archive, such as file:///mnt/backups"

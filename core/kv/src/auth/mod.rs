@@ -32,6 +32,8 @@ pub(crate) use self::role_keys::NoCache;
 // For our own crates: they may change in any release.
 #[doc(hidden)]
 pub use self::role_keys::{RoleCache, RoleKeys};
+#[doc(hidden)]
+pub use self::users::has_root;
 pub(crate) use self::users::{AUTH_STATUS, ROLE, USER};
 pub use self::users::{Access, AuthStatus, Permission, ROOT, Role, User};
 use crate::command::legacy;
@@ -39,6 +41,18 @@ use crate::revision;
 
 /// The machine version that an [`AuthCommand`] needs.
 pub const VERSION: u32 = crate::V3_AUTH;
+
+/// Whether a command in the log enables authentication, or is signed, as it is only while authentication is enabled.
+#[doc(hidden)]
+pub fn shows_auth_enabled(command: &Bytes) -> bool {
+    let is_signed = !matches!(Caller::of(command), Ok((Caller::Anonymous, _)));
+    is_signed
+        || (AuthCommand::matches(command)
+            && matches!(
+                AuthCommand::from_command(command),
+                Ok(AuthCommand::Require(true) | AuthCommand::BeginWithRoot(_) | AuthCommand::ResetRoot(_))
+            ))
+}
 
 /// Authorizes a command and calls `execute`, with the user name unless the caller has all permissions.
 pub(crate) fn apply(

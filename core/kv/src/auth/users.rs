@@ -91,8 +91,24 @@ pub enum Access {
 impl AuthStatus {
     /// Reads the status. A corrupt row fails closed: authentication counts as enabled.
     pub fn read(state: &(impl StateRef + ?Sized)) -> Self {
-        let closed = Self { is_required: true, revision: 0 };
-        state.get(AUTH_STATUS).map_or_else(Self::default, |stored| Self::decode(stored).unwrap_or(closed))
+        state.get(AUTH_STATUS).map_or_else(Self::default, Self::from_stored)
+    }
+
+    /// The status, if this is its row.
+    #[doc(hidden)]
+    pub fn of_row(row: &[u8], value: &Bytes) -> Option<Self> {
+        (row == AUTH_STATUS).then(|| Self::from_stored(value.clone()))
+    }
+
+    /// The row that enables authentication in a copy of a state with this status, even if it has no users.
+    #[doc(hidden)]
+    pub fn enabling_row(self) -> (Bytes, Bytes) {
+        let enabled = Self { is_required: true, revision: self.revision.saturating_add(1) };
+        (Bytes::from_static(AUTH_STATUS), enabled.encode_to_vec().into())
+    }
+
+    fn from_stored(stored: Bytes) -> Self {
+        Self::decode(stored).unwrap_or(Self { is_required: true, revision: 0 })
     }
 
     pub(crate) fn write(self, state: &mut dyn StateMut) {
@@ -162,6 +178,12 @@ impl Permission {
         let is_empty = matches!(self.key_range(), KeyRange::Between(first, end) if first >= end);
         !self.key.is_empty() && !is_empty && Access::try_from(self.access).is_ok()
     }
+}
+
+/// Whether the user root exists and has the role root, so that somebody can administer a protected store.
+#[doc(hidden)]
+pub fn has_root(state: &dyn StateRef) -> bool {
+    User::read(state, ROOT).is_some_and(|root| root.has(ROOT))
 }
 
 fn all<T: Message + Default>(state: &(impl StateRef + ?Sized), kind: u8) -> Vec<(String, T)> {

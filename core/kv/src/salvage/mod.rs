@@ -21,7 +21,7 @@ pub use self::gaps::{Loss, RowRange};
 
 use self::gaps::Gaps;
 use self::survey::Survey;
-use crate::auth::{AUTH_STATUS, AuthStatus, ROOT, USER, User};
+use crate::auth::{AUTH_STATUS, AuthStatus, ROOT, USER, User, has_root};
 use crate::lease::{self, expiry};
 use crate::mvcc::history::{self, CHANGE, TOMBSTONE};
 use crate::mvcc::range_tombstone::{FRAGMENT, RANGE_TOMBSTONE};
@@ -81,7 +81,13 @@ pub fn give_up(state: &mut dyn StateMut, gaps: &[RowRange], lacks_writes: bool) 
 
 /// Whether authentication is enabled, and the user root is lost. Nobody could administer such a cluster.
 pub fn is_locked_out(state: &dyn StateRef) -> bool {
-    AuthStatus::read(state).is_required && User::read(state, ROOT).is_none()
+    AuthStatus::read(state).is_required && !has_root(state)
+}
+
+/// Enables authentication, even without the user root.
+pub fn enable_auth(state: &mut dyn StateMut) {
+    let (row, value) = AuthStatus::read(state).enabling_row();
+    state.put(row, value);
 }
 
 /// Disables authentication. Users and roles stay.

@@ -16,7 +16,7 @@ use quorate_core::log::format::{
 };
 use quorate_core::log::record::{self, Record, RecordError};
 use quorate_core::log::writer::RecordLocation;
-use quorate_core::{Entry, LogId, identity};
+use quorate_core::{Entry, LogId, Payload, identity};
 
 use super::sectors::TolerantFile;
 use crate::platform::DynDisk;
@@ -101,6 +101,16 @@ impl SalvagedWal {
                 Err(StoreError::io(&self.path(location.segment), error))
             }
         }
+    }
+
+    /// The command of a readable entry, if it is one.
+    ///
+    /// # Errors
+    /// The entry is no longer readable.
+    pub fn command(&self, index: u64) -> Result<Option<Bytes>> {
+        let Some((_, location)) = self.entries.get(&index) else { return Ok(None) };
+        let Payload::Command(command) = self.read(*location)?.payload else { return Ok(None) };
+        Ok(Some(command.bytes))
     }
 
     fn path(&self, segment: u64) -> PathBuf {

@@ -7,10 +7,12 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use quorate::StoreError;
 use quorate::exit_code::DAMAGED;
-use quorate::inside::store::salvage::{BackupWriter, ReplayRules, Replayed, SalvagedState, SalvagedWal, replay};
+use quorate::inside::store::salvage::{
+    BackupWriter, LostEntry, ReplayRules, Replayed, SalvagedState, SalvagedWal, replay,
+};
 use quorate::inside::tokio::RealDisk;
 use quorate::inside::{DynDisk, has_data};
-use quorate_kv::auth::AuthStatus;
+use quorate_kv::auth::{AuthCommand, AuthStatus, has_root, shows_auth_enabled};
 use quorate_kv::salvage::{self, GivenUp, Loss};
 use quorate_kv::{Contents, Kv};
 use quorate_store::inside::util::units;
@@ -94,7 +96,7 @@ impl Repair {
             bail!(
                 DAMAGED,
                 "the user root is lost and authentication may be enabled, so nobody could administer the restored \
-                 cluster. Repeat with --disable-auth, and keep clients away until you have enabled it again"
+                 cluster. Repeat with --disable-auth, and start the restored nodes with --root-password-file"
             );
         }
         let written = write_rows(&state, &given_up, out);
@@ -145,8 +147,30 @@ fn complete(mut state: SalvagedState, wal: &SalvagedWal) -> Result<Salvaged, Sto
     let gaps = state.gaps();
     let mut given_up = salvage::give_up(&mut state, &gaps, !replayed.lost.is_empty());
     given_up.losses.extend(state.is_time_lost().then_some(Loss::Metadata("the cluster time; leases may expire late")));
+    if !AuthStatus::read(&state).is_required && may_enable_auth(&state, &replayed.lost, wal)? {
+        salvage::enable_auth(&mut state);
+        given_up.losses.push(Loss::Metadata("whether the lost entries have enabled authentication; that is assumed"));
+    }
     state.check()?;
     Ok(Salvaged { state, replayed, given_up })
+}
+
+/// Whether the entries that a state lacks may have enabled authentication. That needs the user root.
+fn may_enable_auth(state: &SalvagedState, lost: &[LostEntry], wal: &SalvagedWal) -> Result<bool, StoreError> {
+    let mut may_have_root = has_root(state);
+    let mut has_unreadable = false;
+    for entry in lost {
+        let LostEntry::NotApplied { index, .. } = entry else {
+            has_unreadable = true;
+            continue;
+        };
+        let Some(command) = wal.command(*index)? else { continue };
+        if shows_auth_enabled(&command) {
+            return Ok(true);
+        }
+        may_have_root |= AuthCommand::from_command(&command).is_ok();
+    }
+    Ok(has_unreadable && may_have_root)
 }
 
 fn write_rows(state: &SalvagedState, given_up: &GivenUp, out: File) -> io::Result<Contents> {

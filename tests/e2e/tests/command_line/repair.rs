@@ -168,6 +168,7 @@ fn a_repair_lists_exactly_what_is_lost_and_saves_the_rest() {
 
     node.corrupt("intact", "wal", &[("log", "in the WAL")]);
     let report = node.repair("wal", LOST);
+    assert_eq!(report["auth_enabled"], false, "a store without users stays open");
     assert_eq!(report["lost"][0]["kind"], "unreadable_entries");
     assert_eq!(commands_of(&report), commands);
     assert_eq!(report["revision"], node.revision_of("w1") - 1);
@@ -176,6 +177,30 @@ fn a_repair_lists_exactly_what_is_lost_and_saves_the_rest() {
     assert_eq!(node.repair("complete-wal", 0)["keys"], 1);
     node.sh.fails("quorate repair intact none.backup", 3, "nothing can be salvaged");
     node.sh.ok("! ls none.backup* running.backup*");
+}
+
+#[test]
+fn a_repair_that_loses_the_entry_that_enabled_authentication_keeps_the_store_protected() {
+    let cluster = Cluster::started("cli-repair-auth", 1);
+    let sh = Shell::of(&cluster);
+    let mut node = Stopped { cluster, sh, keys: BTreeMap::new(), revision: 0 };
+    // The store of this stop has none of the following writes.
+    assert!(node.cluster.nodes[0].stop(e2e::Signal::TERM).success());
+    node.sh.ok("cp -r n1/store empty-store");
+    node.start();
+    node.send("PUT", "/kv/a", r#""before root""#);
+    node.send("POST", "/auth/users", r#"{"name": "root", "password": "hush"}"#);
+    node.send("PUT", "/auth/users/root/roles/root", "");
+    node.send("PUT", "/kv/b", r#""after root""#);
+    node.send("PUT", "/auth", r#"{"enabled": true}"#);
+    node.cluster.nodes[0].kill();
+    node.sh.ok("rm -r n1/reserve* n1/store && mv n1 intact && mv empty-store intact/store");
+
+    node.corrupt("intact", "late", &[("log", "after root")]);
+    assert_eq!(node.repair("late", LOST)["auth_enabled"], true);
+    node.corrupt("intact", "early", &[("log", "before root")]);
+    node.sh.fails("quorate repair early early.backup", 3, "--disable-auth");
+    assert_eq!(node.sh.run("quorate repair early early.backup --disable-auth").code, LOST);
 }
 
 fn commands_of(report: &Value) -> Vec<&str> {

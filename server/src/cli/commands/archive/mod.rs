@@ -1,6 +1,7 @@
 //! The commands for an archive of continuous backup. Each shares its name with a command for a backup file.
 
 mod list;
+mod protection;
 mod restore;
 mod verify;
 

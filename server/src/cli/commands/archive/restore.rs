@@ -2,13 +2,15 @@
 
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
+use std::sync::Arc;
 
 use futures_util::TryStreamExt;
-use quorate::archive::{Archive, ArchiveBackup, ArchiveRestored, Point, TimelineId};
+use quorate::archive::{Archive, ArchiveBackup, ArchiveRestored, Point, Replayed, TimelineId};
 use quorate_kv::Kv;
 use serde_json::Value;
 
 use super::point_json;
+use super::protection::keep_protected;
 use crate::cli::commands::atomic_file::AtomicFile;
 use crate::cli::commands::backup::{BackupKeyCounter, stdout_text};
 use crate::cli::commands::restore::only_member;
@@ -36,7 +38,8 @@ impl RestoreArchive {
 
     async fn create_directory(&self, archive: &Archive) -> CmdResult<Report> {
         let config = self.config.node_config(&[]);
-        let restoring = archive.restore(&config, Kv, self.config.restore.target.target());
+        let target = self.config.restore.target.target();
+        let restoring = archive.restore_edited(&config, Arc::new(Kv), target, |replayed| self.protect(replayed));
         let ArchiveRestored { restored, timeline, point, unrecorded, .. } = with_progress(archive, restoring).await?;
         warn_if_unrecorded(unrecorded);
         let quorate::Storage::Dir(dir) = &config.storage else { unreachable!("a restore needs a directory") };
@@ -76,6 +79,7 @@ impl RestoreArchive {
         let failed = |error: io::Error| AdminError::new(format!("{}: {error}", path.display()));
         let writing = async {
             let replayed = archive.replay(Kv, self.config.restore.target.target(), scratch.path()).await?;
+            let replayed = self.protect(replayed).await?;
             let timeline = replayed.timeline();
             let point = replayed.point();
             let ArchiveBackup { mut pieces, unrecorded, .. } = replayed.into_backup().await?;
@@ -94,6 +98,15 @@ impl RestoreArchive {
             CmdResult::Ok(Report { text, json, raw: path.display().to_string() })
         };
         with_progress(archive, writing).await
+    }
+
+    async fn protect(&self, mut replayed: Replayed) -> CmdResult<Replayed> {
+        if !self.config.restore.allow_open
+            && let Some(warning) = keep_protected(&mut replayed).await?
+        {
+            eprint_line(&format!("warning: {warning}"));
+        }
+        Ok(replayed)
     }
 }
 

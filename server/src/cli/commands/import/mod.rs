@@ -15,13 +15,14 @@ mod source;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures_util::future::try_join_all;
 use quorate_kv::api::ResponseHeader;
+use quorate_kv::auth::AuthStatus;
 use quorate_kv::etcd::{Revisions, Scratch, StagedState, StateBuilder};
 use quorate_kv::{Import, TTL_S_MIN};
 use quorate_store::inside::util::units;
@@ -30,7 +31,7 @@ use quorate_store::inside::util::url::Url;
 use self::error::ImportError;
 use self::pages::RangePager;
 use self::report::ImportReport;
-use self::source::EtcdSource;
+use self::source::{EtcdSource, NoSnapshot};
 use super::atomic_file::AtomicFile;
 use super::backup::stdout_text;
 use super::backup_file::{Converted, blocking, scratch_in};
@@ -54,6 +55,10 @@ pub(crate) struct ImportCmd {
     /// Continue the revisions and the history after the restore; safe only if no client writes to etcd afterwards
     #[arg(long)]
     keep_revisions: bool,
+    /// Leave authentication disabled in a file that lacks the source's users. By default it stays enabled, and the
+    /// restored cluster needs --root-password-file
+    #[arg(long)]
+    allow_open: bool,
     // These flags have no variables: credentials for a Quorate cluster must not be sent to another system.
     /// CA certificates that verify etcd's certificate [default: the system's]
     #[arg(long, value_name = "FILE")]
@@ -105,8 +110,9 @@ impl ImportCmd {
                 (state, ImportReport { contents: summary, has_history: self.keep_revisions, ..ImportReport::default() })
             }
             Err(why) => {
-                let (state, report) = read(&source, at, revisions, &scratch).await?;
-                (state, ImportReport { no_snapshot: Some(why), ..report })
+                let requires_auth = !self.allow_open && (why == NoSnapshot::Denied || source.has_auth().await);
+                let (state, report) = read(&source, at, revisions, requires_auth, &scratch).await?;
+                (state, ImportReport { no_snapshot: Some(why.reason()), ..report })
             }
         };
         report.last_revision = source.current_header().await?.revision.cast_unsigned();
@@ -150,12 +156,17 @@ async fn read(
     source: &EtcdSource,
     at: ResponseHeader,
     revisions: Revisions,
+    requires_auth: bool,
     scratch: &Scratch,
 ) -> Result<(StagedState, ImportReport), ImportError> {
     let import = Import::new(at.cluster_id, at.revision)?;
     let mut rows = StateBuilder::new(scratch);
     rows.extend(if revisions == Revisions::Keep { import.store_without_jump() } else { import.store() })?;
     let mut report = ImportReport::default();
+    if requires_auth {
+        rows.extend(BTreeMap::from([AuthStatus::default().enabling_row()]))?;
+        report.contents.is_auth_enabled = true;
+    }
     report.contents.revision = at.revision.cast_unsigned();
     let mut pages = RangePager::at(at.revision);
     let mut progress = ProgressLine::new();

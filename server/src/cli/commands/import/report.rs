@@ -70,12 +70,18 @@ impl ImportReport {
                  after {revision}. Unless only leases have expired, stop its clients and import again"
             )
         });
-        let open = self.no_snapshot.map(|why| {
+        let users = self.no_snapshot.map(|why| {
+            if self.contents.is_auth_enabled {
+                return format!(
+                    "this file has no users and roles: {why}. Authentication stays enabled, so start the nodes that \
+                     are restored from it with --root-password-file, or import again with --allow-open"
+                );
+            }
             format!(
                 "AUTHENTICATION IS DISABLED in this file, and it has no users and roles: {why}. Every client can read \
                  and write a cluster that is restored from it, unless its nodes start with --root-password-file"
             )
         });
-        written.into_iter().chain(large_values_warning(self.contents.large_keys)).chain(open).collect()
+        written.into_iter().chain(large_values_warning(self.contents.large_keys)).chain(users).collect()
     }
 }

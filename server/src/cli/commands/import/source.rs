@@ -9,7 +9,7 @@ use quorate_core::disk::File;
 use quorate_kv::api::{RangeRequest, RangeResponse, ResponseHeader};
 use quorate_kv::etcd::{Scratch, SnapshotHash, is_etcd_snapshot};
 use quorate_store::inside::etcd_messages::{
-    LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, SnapshotResponse,
+    AuthStatusResponse, LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, SnapshotResponse,
 };
 use quorate_store::inside::util::address::Address;
 use quorate_store::inside::util::units;
@@ -34,6 +34,25 @@ pub(super) struct EtcdSource {
     credentials: Option<AuthenticateProto>,
     /// Holds the token after authentication.
     metadata: Mutex<HeaderMap>,
+}
+
+/// Why the source sends no snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NoSnapshot {
+    Denied,
+    OtherFormat,
+    Unsupported,
+}
+
+impl NoSnapshot {
+    /// Why the import has no users and roles.
+    pub(super) fn reason(self) -> &'static str {
+        match self {
+            Self::Denied => "only a user with the role root can read them",
+            Self::OtherFormat => "the source's snapshot is not in etcd's format",
+            Self::Unsupported => "the source provides no snapshot",
+        }
+    }
 }
 
 impl EtcdSource {
@@ -62,7 +81,7 @@ impl EtcdSource {
     }
 
     /// Downloads the member's snapshot to a temporary file. The inner error says why the source provides none.
-    pub(super) async fn snapshot(&self, scratch: &Scratch) -> Result<Result<Box<dyn File>, &'static str>, ImportError> {
+    pub(super) async fn snapshot(&self, scratch: &Scratch) -> Result<Result<Box<dyn File>, NoSnapshot>, ImportError> {
         let file = scratch.file().map_err(ImportError::Scratch)?;
         let mut hash = SnapshotHash::default();
         let mut len = 0;
@@ -79,13 +98,13 @@ impl EtcdSource {
                 Ok(Some(SnapshotResponse { blob, .. })) if len > 0 || is_etcd_snapshot(&blob) => blob,
                 Ok(None) if len > 0 && hash.finish()? => return Ok(Ok(file)),
                 Ok(_) if len > 0 => return Err(ImportError::Inconsistent("its snapshot ends too early")),
-                Ok(_) => return Ok(Err("the source's snapshot is not in etcd's format")),
+                Ok(_) => return Ok(Err(NoSnapshot::OtherFormat)),
                 Err(status) if len == 0 && status.message().ends_with("permission denied") => {
-                    return Ok(Err("only a user with the role root can read them"));
+                    return Ok(Err(NoSnapshot::Denied));
                 }
                 // Emulations of etcd use either form.
                 Err(status) if status.code() == Code::Unimplemented || status.message().ends_with("not supported") => {
-                    return Ok(Err("the source provides no snapshot"));
+                    return Ok(Err(NoSnapshot::Unsupported));
                 }
                 Err(status) => return Err(self.explain(&status)),
             };
@@ -93,6 +112,18 @@ impl EtcdSource {
             hash.push(&blob);
             len += blob.len() as u64;
             progress.show(|| format!("received {}", units::bytes(len)));
+        }
+    }
+
+    /// Whether the source has authentication enabled. A client with a certificate has no token, so it must ask;
+    /// emulations of etcd lack that method.
+    pub(super) async fn has_auth(&self) -> bool {
+        if self.metadata.lock().await.contains_key("token") {
+            return true;
+        }
+        match self.call("/etcdserverpb.Auth/AuthStatus", ()).await {
+            Ok(AuthStatusResponse { enabled, .. }) => enabled,
+            Err(error) => matches!(error, ImportError::Forbidden(_) | ImportError::Unauthenticated(..)),
         }
     }
 

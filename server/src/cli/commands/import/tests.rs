@@ -32,7 +32,7 @@ impl Destination {
 
     /// Reads page by page, and sorts in many short runs.
     async fn read(&self, from: &ServedNode, at: ResponseHeader) -> Result<(StagedState, ImportReport), ImportError> {
-        read(&from.client, at, Revisions::Jump, &scratch_in(self.0.path()).with_memory(1_000)).await
+        read(&from.client, at, Revisions::Jump, false, &scratch_in(self.0.path()).with_memory(1_000)).await
     }
 
     async fn import(&self, from: &str) -> Result<String, String> {
