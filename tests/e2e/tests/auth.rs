@@ -85,6 +85,90 @@ fn root_authenticates_at_bootstrap_without_quorum_and_after_a_reset() {
     }
 }
 
+/// Asserts that a node gives a client without credentials neither the value of `a`, nor a write.
+#[track_caller]
+fn assert_closed(cluster: &Cluster, index: usize) {
+    for (method, target, body) in [
+        ("GET", "/kv/a", None),
+        ("GET", "/kv/a?consistency=stale", None),
+        ("GET", "/cluster/snapshot?consistency=stale", None),
+        ("PUT", "/kv/a", Some("2")),
+        ("POST", "/v3/kv/range", Some(r#"{"key": "YQ==", "serializable": true}"#)),
+        ("POST", "/v3/kv/put", Some(r#"{"key": "YQ==", "value": "Mg=="}"#)),
+    ] {
+        let mut client = http::Client::new(cluster.nodes[index].api_port, DEADLINE);
+        let response = client.send(method, target, body.map(str::as_bytes)).expect("a response");
+        let is_closed = ["unauthenticated", "user name is empty", "--root-password-file"];
+        assert!(is_closed.iter().any(|part| response.text().contains(part)), "{target}: {}", response.text());
+    }
+}
+
+#[test]
+fn node_with_a_root_password_protects_a_cluster_that_has_had_users() {
+    let mut cluster = Cluster::started("had-users", 1);
+    assert_eq!(send(&cluster, 0, "", "PUT /kv/a", "1").status, 200);
+    // Anybody could choose this password.
+    let planted = json!({ "name": "root", "password": SECOND });
+    assert_eq!(send(&cluster, 0, "", "POST /auth/users", &planted.to_string()).status, 201);
+    cluster.nodes[0].kill();
+    start(&mut cluster, 0, FIRST, &[]);
+    cluster.nodes[0].wait_ready();
+    assert_closed(&cluster, 0);
+    assert_eq!(send(&cluster, 0, &basic(SECOND), "GET /kv/a", "").status, 401);
+    assert_eq!(send(&cluster, 0, &basic(FIRST), "GET /kv/a", "").text(), "1");
+
+    let disable = |cluster: &Cluster| send(cluster, 0, &basic(FIRST), "PUT /auth", r#"{"enabled": false}"#);
+    let rejected = disable(&cluster);
+    assert!(rejected.status == 409 && rejected.text().contains("--root-password-file"), "{}", rejected.text());
+    assert_closed(&cluster, 0);
+
+    cluster.nodes[0].kill();
+    cluster.start(0);
+    assert_eq!(disable(&cluster).status, 200);
+    assert_eq!(send(&cluster, 0, "", "GET /kv/a", "").text(), "1");
+}
+
+#[test]
+fn node_with_a_root_password_serves_nobody_while_another_has_disabled_authentication() {
+    let mut cluster = Cluster::new("disabled-elsewhere", 2);
+    cluster.start(0);
+    start(&mut cluster, 1, FIRST, &[]);
+    let token = bearer_once_enabled(&cluster);
+    assert_eq!(send(&cluster, 1, &token, "PUT /kv/a", "1").status, 200);
+    let set_enabled = |cluster: &Cluster, enabled: bool| {
+        assert_eq!(send(cluster, 0, &token, "PUT /auth", &json!({ "enabled": enabled }).to_string()).status, 200);
+    };
+
+    set_enabled(&cluster, false);
+    assert_closed(&cluster, 1);
+    let port = cluster.nodes[1].api_port;
+    let headers = [("authorization", token.as_str())];
+    let read = http::Client::new(port, DEADLINE).send_with("GET", "/kv/a", &headers, None).expect("a response");
+    assert!(read.status == 503 && read.text().contains("quorate auth enable"), "{}", read.text());
+    assert_eq!(http::get(port, "/readyz").expect("a response").status, 503);
+    assert_eq!(send(&cluster, 0, "", "GET /kv/a", "").text(), "1");
+
+    set_enabled(&cluster, true);
+    assert_eq!(send(&cluster, 1, &token, "GET /kv/a", "").text(), "1");
+
+    // A restart with the flag enables it again.
+    assert!(cluster.nodes[1].stop(Signal::TERM).success());
+    cluster.start(1);
+    set_enabled(&cluster, false);
+    cluster.nodes[1].kill();
+    start(&mut cluster, 1, FIRST, &[]);
+    assert_eq!(send(&cluster, 1, &bearer_once_enabled(&cluster), "GET /kv/a", "").text(), "1");
+    assert_closed(&cluster, 0);
+}
+
+fn bearer_once_enabled(cluster: &Cluster) -> String {
+    eventually("authentication is enabled", DEADLINE, || {
+        let status = send(cluster, 0, "", "GET /auth", "").json();
+        if status["enabled"] == true { Ok(()) } else { Err(status.to_string()) }
+    });
+    bearer(cluster, 0, FIRST)
+}
+
 #[test]
 fn root_password_file_that_ends_in_a_space_sets_no_password_and_stops_no_cluster() {
     const SPACED: &str = "a password ";

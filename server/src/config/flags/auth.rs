@@ -12,8 +12,8 @@ use crate::new_password;
 /// The flags for the root user and the audit log.
 #[derive(Debug, Args)]
 pub(crate) struct UserArgs {
-    /// File with a password. A cluster that has never had users creates the user root with it, and requires
-    /// authentication from its first request on
+    /// File with a password. The node never serves anonymous clients: unless authentication is enabled already, it
+    /// gives the user root this password, and enables it for the cluster
     #[arg(long, env = "QUORATE_ROOT_PASSWORD_FILE", value_name = "FILE")]
     root_password_file: Option<PathBuf>,
 

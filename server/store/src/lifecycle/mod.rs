@@ -131,9 +131,10 @@ impl Bound {
     fn open(&mut self, service: Service, machine: Arc<CountingKv>, frontend: Frontend) -> Store {
         let metrics = MetricsExporter::new(service.clone(), Some(machine));
         let mut tasks = JoinSet::new();
-        if let Some(root) = self.settings.root_password.take() {
-            tasks.spawn(service.bootstrap_root(root).boxed());
-        }
+        tasks.spawn(match self.settings.root_password.take() {
+            Some(root) => service.bootstrap_root(root).boxed(),
+            None => service.clone().warn_if_locked_out().boxed(),
+        });
         tasks.spawn(service.clone().run_leader_tasks().boxed());
         tasks.spawn(service.clone().sample_revisions().boxed());
         tasks.spawn(catch_up::log_progress(service.node().clone()).boxed());

@@ -123,6 +123,11 @@ pub(crate) enum ServiceError {
          common name is root"
     )]
     RootCannotLogIn,
+    #[error(
+        "this node has --root-password-file, so it never serves anonymous clients; restart all nodes without that \
+         flag before you disable authentication"
+    )]
+    AuthIsMandatory,
     #[error("a hash must be a PHC string of argon2id with m up to 65536 and t up to 10; or send the password itself")]
     BadHash,
     #[error("mutex: session is expired")]

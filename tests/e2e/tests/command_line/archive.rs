@@ -164,3 +164,41 @@ fn each_damaged_object_and_a_wrong_key_are_named() {
     let restored = archiving.json("quorate restore $URL --identity key.txt --data-dir restored -o json");
     assert_eq!(restored["revision"], ends[2]["revision"]);
 }
+
+#[test]
+fn a_state_from_before_authentication_is_restored_protected_unless_allowed_open() {
+    let mut archiving = Archiving::start("cli-archive-auth");
+    let before = format!("--to-revision {}", archiving.write("put secret 1")["revision"]);
+    let earlier_logs = archiving.objects("log");
+    let root = "--user root --password-file password";
+    archiving.sh.ok("echo hush >password; quorate auth enable --password-file password");
+    archiving.write(&format!("put later 2 {root}"));
+    archiving.destroy();
+
+    let to_file = format!("quorate restore $URL --identity key.txt {before} --to-file");
+    assert!(archiving.sh.ok(&format!("{to_file} protected 2>&1")).contains("--root-password-file"));
+    let mut later_logs = archiving.objects("log");
+    later_logs.retain(|log| !earlier_logs.contains(log));
+
+    archiving.restore(&before);
+    archiving.sh.fails("quorate get secret", 26, "--user");
+    archiving.cluster.nodes[0].kill();
+    let mut command = archiving.cluster.command(0);
+    command.arg("--root-password-file").arg(archiving.cluster.directory().path().join("password"));
+    archiving.cluster.nodes[0].start(command);
+    archiving.cluster.nodes[0].wait_ready();
+    assert_eq!(archiving.sh.ok(&format!("quorate get secret -o raw {root}")), "1");
+    archiving.write(&format!("put again 3 {root}"));
+    archiving.destroy();
+
+    // Without the later log, only the base of the next timeline tells.
+    for log in later_logs {
+        fs::remove_file(log).expect("it is writable");
+    }
+    assert!(archiving.sh.ok(&format!("{to_file} again 2>&1")).contains("--root-password-file"));
+    fs::write(archiving.objects("base").pop().expect("a base"), "").expect("it is writable");
+    archiving.sh.fails(&format!("{to_file} unknown"), CORRUPT, "--allow-open");
+
+    archiving.restore(&format!("{before} --allow-open"));
+    assert_eq!(archiving.sh.ok("quorate get secret -o raw"), "1");
+}

@@ -17,6 +17,46 @@ fn with_users(test: &str) -> (Cluster, [Shell; 3]) {
 }
 
 #[test]
+fn no_copy_of_a_protected_store_is_restored_open_without_a_flag() {
+    let (mut cluster, [anonymous, root, alice]) = with_users("cli-copies");
+    root.ok("quorate put shop/a 1 && quorate role grant shop read '' --prefix");
+    root.ok("quorate backup native && quorate backup etcd --format etcd");
+    let import = "quorate import --from $QUORATE_API";
+    anonymous.ok(&format!("{import} as-root --user root --password-file root.password"));
+    let as_alice = format!("echo wonder:land | {import} --user alice --password-file -");
+    assert!(anonymous.ok(&format!("{as_alice} as-alice 2>&1")).contains("--root-password-file"));
+    cluster.nodes[0].kill();
+    anonymous.ok("quorate repair n1 repaired");
+
+    let restore = |cluster: &mut Cluster, file: &str| {
+        let command = cluster.command(0);
+        let flags = Vec::from_iter(command.get_args().map(|arg| arg.to_string_lossy()));
+        anonymous.ok(&format!("rm -r n1 && quorate restore {file} {}", flags.join(" ")));
+        cluster.start(0);
+        cluster.nodes[0].wait_ready();
+    };
+    for file in ["as-alice", "native", "etcd", "as-root", "repaired"] {
+        restore(&mut cluster, file);
+        anonymous.fails("quorate get shop/a", 26, "--user");
+        if file == "as-alice" {
+            assert!(cluster.nodes[0].process().log().contains("restart a node with --root-password-file"));
+            cluster.nodes[0].kill();
+            let mut command = cluster.command(0);
+            command.arg("--root-password-file").arg(cluster.directory().path().join("root.password"));
+            cluster.nodes[0].start(command);
+            cluster.nodes[0].wait_ready();
+        }
+        assert_eq!(root.ok("quorate get shop/a -o raw"), "1");
+        if file == "repaired" {
+            alice.ok(&format!("{as_alice} open --allow-open"));
+        }
+        cluster.nodes[0].kill();
+    }
+    restore(&mut cluster, "open");
+    assert_eq!(anonymous.ok("quorate get shop/a -o raw"), "1");
+}
+
+#[test]
 fn users_and_roles_are_managed() {
     let (_cluster, [anonymous, root, alice]) = with_users("cli-users");
     assert_eq!(anonymous.ok("quorate auth status -o raw; quorate ready"), "on\nready");

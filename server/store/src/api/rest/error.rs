@@ -30,7 +30,9 @@ impl From<Error> for Problem {
                 "too many authentication attempts from this address have failed or are in flight; try again in a few \
                  seconds",
             ),
-            Error::Service(why @ ServiceError::RootCannotLogIn) => ProblemType::Conflict.problem(why.to_string()),
+            Error::Service(why @ (ServiceError::RootCannotLogIn | ServiceError::AuthIsMandatory)) => {
+                ProblemType::Conflict.problem(why.to_string())
+            }
             Error::Service(ServiceError::AuthNotEnabled) => ProblemType::Conflict.problem(
                 "authentication is not enabled; send requests without credentials, or run `quorate auth enable`",
             ),

@@ -8,9 +8,9 @@ use quorate::inside::Runtime;
 use quorate::{Consistency, View};
 use quorate_kv::auth::{AuthStatus, PermissionError};
 
-use super::CallerContext;
 use super::authenticate::Credentials;
 use super::token::AuthToken;
+use super::{CallerContext, open_store_error};
 use crate::service::origin::ClientOrigin;
 use crate::service::{Error, Result, Service};
 
@@ -55,16 +55,22 @@ impl Service {
         if authz == Authz::Public {
             return Ok(store);
         }
-        if self.check_has_root().is_err() {
+        let is_mandatory = self.auth.is_mandatory();
+        if is_mandatory && self.check_has_root().is_err() {
             Box::pin(self.wait_for_root()).await?;
         }
         // A proxy may forward its own token. Ignoring that needs no read.
         let is_foreign = |it: &Credentials| matches!(it, Credentials::Token(text) if AuthToken::parse(text).is_none());
-        store.context.caller = match credentials.filter(|it| self.auth_enabled_hint() || !is_foreign(it)) {
-            Some(credentials) => Box::pin(store.authenticate(credentials)).await?,
-            None => store.by_certificate(),
-        };
-        let auth_enabled = self.auth_enabled_hint();
+        store.context.caller =
+            match credentials.filter(|it| is_mandatory || self.auth_enabled_hint() || !is_foreign(it)) {
+                Some(credentials) => Box::pin(store.authenticate(credentials)).await?,
+                None => store.by_certificate(),
+            };
+        // This node may not know yet that authentication was disabled, and the leader would then apply any write.
+        if is_mandatory && store.context.caller.is_none() {
+            return Err(store.permission_error(PermissionError::Anonymous));
+        }
+        let auth_enabled = is_mandatory || self.auth_enabled_hint();
         if auth_enabled || !matches!(authz, Authz::Permission | Authz::Root(RootCheck::Service)) {
             let checked = Box::pin(store.check_authz(authz, auth_enabled)).await;
             if let (Authz::Root(_), Err(error @ Error::Permission(PermissionError::NotPermitted))) = (authz, &checked) {
@@ -104,16 +110,24 @@ impl Service {
         is_required.unwrap_or(matches!(authz, Authz::Root(_)))
     }
 
-    /// Fails until this node has set root's password.
+    /// On a node with a root password, fails until that is set, and whenever authentication is disabled.
     pub(crate) fn check_has_root(&self) -> Result<()> {
-        let why = "this node has --root-password-file, and serves no clients until a quorum has set root's password; \
-                   see its log";
-        if self.auth.awaits_root.load(Ordering::Acquire) { Err(Error::NotReady(why.to_owned())) } else { Ok(()) }
+        if self.awaits_root() {
+            let why = "this node has --root-password-file, and serves no clients until a quorum has set root's \
+                       password; see its log";
+            return Err(Error::NotReady(why.to_owned()));
+        }
+        let is_open = self.auth.is_mandatory() && !self.auth_enabled_hint() && !self.was_protected(Authz::User);
+        if is_open { Err(open_store_error()) } else { Ok(()) }
+    }
+
+    fn awaits_root(&self) -> bool {
+        self.auth.awaits_root.load(Ordering::Acquire)
     }
 
     async fn wait_for_root(&self) -> Result<()> {
         let made = async {
-            while self.check_has_root().is_err() {
+            while self.awaits_root() {
                 Runtime::sleep(POLL_INTERVAL).await;
             }
         };

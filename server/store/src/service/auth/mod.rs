@@ -14,6 +14,7 @@ mod authorize;
 mod login_throttle;
 mod password;
 mod role_cache;
+mod root_password;
 mod sessions;
 mod token;
 mod users;
@@ -35,8 +36,8 @@ pub(crate) use self::authenticate::Credentials;
 pub(crate) use self::authorize::{Authz, RootCheck};
 pub(crate) use self::password::NewPassword;
 pub use self::role_cache::CachingKv;
+pub use self::root_password::RootPassword;
 pub(crate) use self::users::RootLockout;
-pub use self::users::RootPassword;
 
 use self::login_throttle::LoginThrottle;
 use self::password::PasswordPool;
@@ -53,6 +54,8 @@ pub(super) struct Authenticator {
     is_enabled: AtomicBool,
     /// Whether this node has yet to set root's password. Until then the store may be unprotected.
     awaits_root: AtomicBool,
+    /// Whether this node serves clients only while authentication is enabled: see [`root_password`].
+    is_mandatory: AtomicBool,
     sessions: SessionCache,
     roles: NewestRoles,
     throttle: LoginThrottle,
@@ -68,12 +71,17 @@ impl Authenticator {
         Self {
             is_enabled: AtomicBool::new(false),
             awaits_root: AtomicBool::new(false),
+            is_mandatory: AtomicBool::new(false),
             sessions,
             roles: NewestRoles::default(),
             throttle,
             hasher,
             auditor: OnceLock::new(),
         }
+    }
+
+    fn is_mandatory(&self) -> bool {
+        self.is_mandatory.load(Ordering::Acquire)
     }
 }
 
@@ -144,7 +152,11 @@ impl Service {
     /// The caller's permissions in this state.
     pub(crate) fn permissions(&self, view: &View) -> Result<Permissions> {
         let permissions = view.query(|state| Permissions::cached(state, self.caller(), &self.auth.roles))?;
-        self.set_auth_hint(permissions.as_ref().map_or(true, Permissions::is_auth_enabled));
+        let is_enabled = permissions.as_ref().map_or(true, Permissions::is_auth_enabled);
+        self.set_auth_hint(is_enabled);
+        if !is_enabled && self.auth.is_mandatory() && *self.caller() != Caller::Node {
+            return Err(open_store_error());
+        }
         permissions.map_err(|why| self.permission_error(why))
     }
 
@@ -192,8 +204,18 @@ impl Service {
         }
     }
 
-    /// Whether this node's state requires authentication; `false` if it is unreadable. A stale read never waits.
+    /// Whether this node or its state requires authentication; `false` if that is unreadable. A stale read never waits.
     pub(crate) fn requires_authentication(&self) -> bool {
+        self.auth.is_mandatory() || self.is_auth_enabled_here()
+    }
+
+    /// As [`Self::requires_authentication`], but `None` instead of `false` if this node's state may be outdated.
+    pub(crate) fn is_known_to_be_protected(&self) -> Option<bool> {
+        let is_required = self.requires_authentication();
+        (is_required || self.node.health().ready.is_ok()).then_some(is_required)
+    }
+
+    fn is_auth_enabled_here(&self) -> bool {
         let Some(Ok(view)) = self.node.read(Consistency::Stale).now_or_never() else { return false };
         view.query(|state| AuthStatus::read(state).is_required).unwrap_or(false)
     }
@@ -240,4 +262,11 @@ impl Service {
     async fn has_local_state(&self) -> bool {
         self.node.read(Consistency::Stale).await.is_ok_and(|view| view.applied().is_some())
     }
+}
+
+fn open_store_error() -> Error {
+    let why = "authentication is disabled in the cluster, and this node has --root-password-file, so it serves no \
+               clients; run `quorate auth enable` at another node, or restart this one, without the flag if the \
+               cluster is to stay open";
+    Error::NotReady(why.to_owned())
 }

@@ -1,11 +1,5 @@
-//! Administration of users and roles, and the bootstrap of root.
+//! Administration of users and roles.
 
-use std::fmt;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
-
-use openraft_rt::AsyncRuntime;
-use quorate::inside::Runtime;
 use quorate::{Bytes, Consistency, View};
 use quorate_core::StateRef;
 use quorate_kv::api::ResponseHeader;
@@ -19,17 +13,6 @@ use crate::service::{Error, Result, Service, ServiceError, require_data};
 use crate::util::percent;
 
 const SECRET_BYTES: usize = 32;
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-
-/// The root password that a node is started with. `Debug` hides it.
-#[derive(Clone, PartialEq, Eq)]
-pub struct RootPassword {
-    pub password: String,
-    /// Whether it also applies to a cluster that already has users.
-    pub resets: bool,
-    /// Why the password must not be set. A cluster that does not need it is unaffected.
-    pub objection: Option<String>,
-}
 
 /// What happens if authentication is enabled although root has no password, and the caller no certificate for root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,6 +87,9 @@ impl Service {
         if login.is_required == is_required {
             return Ok((header, login));
         }
+        if !is_required && self.auth.is_mandatory() {
+            return Err(ServiceError::AuthIsMandatory.into());
+        }
         let has_certificate = self.context.origin.certificate_name.as_deref() == Some(ROOT);
         let may_lock_out = is_required && !has_certificate && root.is_some_and(|root| root.password_hash.is_empty());
         if may_lock_out && lockout == RootLockout::Reject {
@@ -158,64 +144,12 @@ impl Service {
         Ok(self.header(self.commit_edit(edit).await?.revision))
     }
 
-    /// Rejects all clients until the returned future has set root's password.
-    pub(crate) fn bootstrap_root(&self, root: RootPassword) -> impl Future<Output = ()> + use<> {
-        self.auth.awaits_root.store(true, Ordering::Release);
-        self.as_node().retry_root_setup(root)
-    }
-
-    async fn retry_root_setup(self, root: RootPassword) {
-        if root.resets {
-            tracing::warn!("--reset-root-password needs a quorum, and no client is served here until then");
-        }
-        let mut logged = None;
-        while let Err(error) = self.set_up_root(&root).await {
-            if matches!(error, Error::NotReady(_)) && logged.as_ref() != Some(&error) {
-                tracing::warn!("the user root cannot be created yet, and no client is served until then: {error}");
-                logged = Some(error);
-            }
-            Runtime::sleep(RETRY_INTERVAL).await;
-        }
-        self.auth.awaits_root.store(false, Ordering::Release);
-    }
-
-    async fn set_up_root(&self, RootPassword { password, resets, objection }: &RootPassword) -> Result<()> {
-        let mut login = self.node.read(Consistency::Stale).await?.query(|state| AuthStatus::read(state))?;
-        if *resets || login.revision == 0 {
-            login = self.node.read(Consistency::Linearizable).await?.query(|state| AuthStatus::read(state))?;
-        }
-        if *resets || login.revision == 0 {
-            if let Some(why) = objection {
-                return Err(Error::NotReady(format!("{why}, and restart the node")));
-            }
-            self.check_version(quorate_kv::V3_AUTH).await?;
-            let secrets = self.secrets(ROOT.to_owned(), NewPassword::Plain(password.clone())).await?;
-            let edit = if *resets { AuthCommand::ResetRoot(secrets) } else { AuthCommand::BeginWithRoot(secrets) };
-            let edited = self.commit_edit(edit).await?;
-            if edited.has_changed {
-                tracing::info!("root has the password of --root-password-file, and clients must authenticate");
-            }
-            login = edited.login;
-        }
-        if *resets {
-            tracing::warn!(
-                "--reset-root-password applies at every start, and revokes the tokens of root: remove it now"
-            );
-        } else if !login.is_required {
-            tracing::warn!(
-                "this cluster has had users, so --root-password-file does nothing, and AUTHENTICATION IS DISABLED: run \
-                 `quorate auth enable`"
-            );
-        }
-        Ok(())
-    }
-
-    async fn secrets(&self, name: String, password: NewPassword) -> Result<Password> {
+    pub(super) async fn secrets(&self, name: String, password: NewPassword) -> Result<Password> {
         let hash = self.auth.hasher.hash(password).await?;
         Ok(Password { name, hash, secret: Bytes::copy_from_slice(&random::<SECRET_BYTES>()) })
     }
 
-    async fn commit_edit(&self, edit: AuthCommand) -> Result<AuthResponse> {
+    pub(super) async fn commit_edit(&self, edit: AuthCommand) -> Result<AuthResponse> {
         let (action, subject) = describe(&edit);
         let edited = async {
             self.check_version(quorate_kv::V3_AUTH).await?;
@@ -227,12 +161,6 @@ impl Service {
             Ok(edited)
         };
         self.start_audit(action, &subject).finish_with(edited).await
-    }
-}
-
-impl fmt::Debug for RootPassword {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RootPassword").field("resets", &self.resets).finish_non_exhaustive()
     }
 }
 
