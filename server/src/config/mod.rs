@@ -228,6 +228,7 @@ impl ServerConfig {
             advertise: Some(Box::new(move |bound| config.unscaled_node_config(bound).api_addrs)),
             own_hosts: self.own_hosts(),
             allowed_hosts: self.allowed_hosts.clone(),
+            allowed_hosts_setting: "--allowed-hosts",
             has_gateway: self.etcd.as_ref().is_none_or(|etcd| etcd.has_gateway),
             has_etcd_marker: self.etcd.is_some(),
             migration: self.migration.clone(),

@@ -38,6 +38,30 @@ fn join_command(node: &Node, name: &str, port: u16) -> Command {
     command
 }
 
+/// The wildcard address of the image, in a namespace that has only loopback.
+#[test]
+fn every_listener_rejects_a_foreign_host_without_authentication() {
+    let directory = TestDir::new("wildcard-hosts");
+    let script = r#"
+        "$0" --dialect raftstarter --kv-store memory --node-id n1.example --raft-advertise-addr 127.0.0.1 \
+            --api-addr :8080 --metrics-addr :2381 2>log & trap "kill $!" EXIT
+        until curl -sf -o /dev/null 127.0.0.1:8080/readyz; do kill -0 $! || exit; sleep 0.1; done
+        for host in rebound.example n1.example quorate.prod.svc quorate-0.quorate-peers 10.0.0.1; do
+            for url in 8080/kv 2381/metrics 11000/key/a; do
+                curl -s -o /dev/null -w '%{http_code} ' -H "Host: $host" 127.0.0.1:$url
+            done
+            echo
+        done"#;
+    let mut shell = Command::new("sh");
+    shell.args(["-c", script]).arg(quorate().get_program());
+    let Some(mut command) = isolated(&shell, "-n", "ip link set lo up", &[]) else { return };
+    command.current_dir(directory.path()).env("no_proxy", "*");
+    let output = e2e::output(command);
+    let statuses = String::from_utf8_lossy(&output.stdout);
+    let known = "200 200 200 ";
+    assert_eq!(Vec::from_iter(statuses.lines()), ["403 403 403 ", known, known, known, known], "{output:?}");
+}
+
 #[test]
 fn node_joins_by_a_name_that_also_resolves_to_itself_and_dead_hosts() {
     let cluster = Cluster::started("names-of-all", 1);

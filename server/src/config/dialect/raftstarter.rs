@@ -1,12 +1,11 @@
 //! The raft-starter dialect: settings come from the environment, and the peers are static.
 
-use std::fs;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
 use clap::{Parser, ValueEnum};
 use quorate::{InitialState, Storage};
-use quorate_store::inside::util::address::Address;
+use quorate_store::inside::util::address::{Address, machine_name};
 
 use crate::config::flags::node::{CommonArgs, NodeSettings, check_dialable, initial_members, invalid_flag};
 use crate::config::{
@@ -140,10 +139,7 @@ fn address(variable: &str, host: &str, port: u16) -> ConfigResult<Address> {
 }
 
 fn host_name() -> ConfigResult<String> {
-    let name = fs::read_to_string("/proc/sys/kernel/hostname");
-    let name =
-        name.map_err(|error| ConfigError::Usage(format!("cannot read the host's name ({error}); set NODE_ID")))?;
-    Ok(name.trim().to_owned())
+    machine_name().map_err(|error| ConfigError::Usage(format!("cannot read the host's name ({error}); set NODE_ID")))
 }
 
 fn own_ip() -> ConfigResult<String> {

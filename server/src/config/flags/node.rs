@@ -115,8 +115,8 @@ pub(crate) struct CommonArgs {
     #[arg(long, env = "QUORATE_METRICS_ADDR", value_name = "ADDR")]
     metrics_addr: Option<Address>,
 
-    /// Additional host names of this node, for browsers and for unauthenticated HTTP on loopback. Pages from these
-    /// hosts may also write
+    /// Additional host names of this node, for browsers and for HTTP without authentication. Pages from these hosts
+    /// may also write
     #[arg(long, env = "QUORATE_ALLOWED_HOSTS", value_name = "HOST,…")]
     allowed_hosts: Vec<CommaList<String>>,
 

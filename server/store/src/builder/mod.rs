@@ -58,6 +58,7 @@ impl Store {
             tls: None,
             advertise: None,
             allowed_hosts: Vec::new(),
+            allowed_hosts_setting: "Builder::allow_host",
             has_gateway: true,
             has_etcd_marker: false,
             migration: Default::default(),
@@ -70,7 +71,8 @@ impl Store {
 }
 
 impl Builder {
-    /// Accepts another host name for this node from browsers, such as that of a load balancer.
+    /// Accepts another host name for this node, such as that of a load balancer. Browsers need that, and so do other
+    /// HTTP clients while authentication is disabled.
     pub fn allow_host(mut self, host: impl Into<String>) -> Self {
         self.settings.allowed_hosts.push(host.into());
         self

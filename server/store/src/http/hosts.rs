@@ -4,9 +4,9 @@
 //! a browser send requests. So a page of another origin may not change anything, and a browser may use only known host
 //! names: the owner of `evil.example` could point that name to the node, and its pages could then read from it.
 //!
-//! A page can suppress every header that identifies a browser. So where loopback is the only protection, the host is
-//! checked for all clients except gRPC clients. Elsewhere it is checked only for recognisable browsers, and the names
-//! of services, load balancers and proxies need not be listed.
+//! A page can suppress every header that identifies a browser, and reaches whatever the browser's host reaches. So
+//! without authentication, the host is checked for all clients except gRPC clients. With authentication it is checked
+//! only for recognisable browsers, and the names of load balancers and proxies need not be listed.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -15,6 +15,7 @@ use std::sync::{Arc, OnceLock};
 use axum::http::{HeaderMap, HeaderName, Method, Request, Version, header};
 use quorate::inside::tls::ServerTls;
 
+use super::host_names::{HostNames, contains_host};
 use super::malformed::check_host;
 use crate::api::problem::{Problem, ProblemType};
 use crate::service::origin::ClientOrigin;
@@ -24,27 +25,31 @@ const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 /// The names that clients may use for this node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HostPolicy {
-    /// The hosts in the node's own configuration.
-    own: Vec<String>,
+    names: HostNames,
     /// The hosts of `--allowed-hosts`. Pages of these hosts may also change data.
     allowed: Vec<String>,
-    auth: AuthRequired,
-    is_loopback: bool,
+    /// The flag or method that adds to `allowed`, for messages.
+    setting: &'static str,
+    /// `None` if authentication does not lift the check.
+    auth: Option<AuthRequired>,
     /// The names in the listener's certificate are the node's own, too.
     tls: Option<ServerTls>,
 }
 
-/// Reports whether the store requires authentication; `false` until a source is set. Clones share the source.
+/// Reports whether the store requires authentication, or `None` if the node cannot tell, as before a source is set.
+/// Clones share the source.
 #[derive(Clone, Default)]
-pub(crate) struct AuthRequired(Arc<OnceLock<Box<dyn Fn() -> bool + Send + Sync>>>);
+pub(crate) struct AuthRequired(Arc<OnceLock<AuthSource>>);
+
+type AuthSource = Box<dyn Fn() -> Option<bool> + Send + Sync>;
 
 impl AuthRequired {
-    pub(crate) fn set_source(&self, is_required: impl Fn() -> bool + Send + Sync + 'static) {
+    pub(crate) fn set_source(&self, is_required: impl Fn() -> Option<bool> + Send + Sync + 'static) {
         assert!(self.0.set(Box::new(is_required)).is_ok(), "a node starts once");
     }
 
-    fn is_required(&self) -> bool {
-        self.0.get().is_some_and(|is_required| is_required())
+    fn is_required(&self) -> Option<bool> {
+        self.0.get().and_then(|is_required| is_required())
     }
 }
 
@@ -55,14 +60,15 @@ impl fmt::Debug for AuthRequired {
 }
 
 impl HostPolicy {
-    pub(crate) fn new(own: Vec<String>, allowed: Vec<String>, auth: AuthRequired) -> Self {
-        Self { own, allowed, auth, is_loopback: false, tls: None }
+    pub(crate) fn new(own: &[String], allowed: Vec<String>, setting: &'static str, auth: AuthRequired) -> Self {
+        Self { names: HostNames::new(own), allowed, setting, auth: Some(auth), tls: None }
     }
 
-    /// The policy for one listener. A monitoring listener never requires authentication.
+    /// The policy for one listener. A monitoring listener asks for no credentials, so on loopback, where no scraper
+    /// needs another name, it always checks.
     pub(super) fn for_listener(&self, is_loopback: bool, tls: Option<ServerTls>, is_monitoring: bool) -> Self {
-        let auth = if is_monitoring { AuthRequired::default() } else { self.auth.clone() };
-        Self { auth, is_loopback, tls, ..self.clone() }
+        let auth = if is_monitoring && is_loopback { None } else { self.auth.clone() };
+        Self { auth, tls, ..self.clone() }
     }
 
     /// Rejects a request that another site may have made a browser send, or whose host is ambiguous.
@@ -70,21 +76,15 @@ impl HostPolicy {
         check_host(request)?;
         let headers = request.headers();
         let is_browser = is_browser(headers);
-        let is_checked = is_browser || (self.is_loopback && !is_grpc(request));
-        if !is_checked || is_probe(request) {
+        if (!is_browser && is_grpc(request)) || is_probe(request) {
             return Ok(());
         }
         let text = |name: HeaderName| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
         let authority = request.uri().authority().map(|authority| Cow::Borrowed(authority.as_str()));
         let authority = authority.or_else(|| text(header::HOST)).unwrap_or_default();
         let host = host_of(&authority);
-        if !self.is_known(&host) && (is_browser || !self.authenticates(client)) {
-            let why = if is_browser { "from a browser" } else { "on loopback without authentication" };
-            let detail = format!(
-                "this node does not know the host name {host:?}, and accepts only known names {why}; if the name is \
-                 yours, start the node with --allowed-hosts {host}, or use the node's IP address"
-            );
-            return Err(ProblemType::Forbidden.problem(detail));
+        if !self.is_known(&host) {
+            self.check_unknown(&host, is_browser, client)?;
         }
         if !is_browser || is_safe(request) {
             return Ok(());
@@ -103,31 +103,40 @@ impl HostPolicy {
         }
         let detail = format!(
             "a browser sent this request for a page of {origin}, which may not change data here; if the page is yours, \
-             start the node with --allowed-hosts and the page's host"
+             add its host to the node's {}",
+            self.setting
         );
         Err(ProblemType::Forbidden.problem(detail))
     }
 
-    /// Whether no attacker can point this name to the node: it is an IP address, a name that public DNS does not
-    /// resolve, or a name in the configuration or the certificate.
+    /// Whether no web page can have this host, unless the operator has named it.
     fn is_known(&self, host: &str) -> bool {
-        let is_address = host.starts_with('[') || host.parse::<std::net::Ipv4Addr>().is_ok();
-        let is_local = !host.contains('.') || host.ends_with(".localhost");
         let is_certified = || {
             let certificate = self.tls.as_ref().and_then(|tls| tls.loaded().certificate);
             certificate.is_some_and(|certificate| certificate.is_valid_for(host))
         };
-        is_address || is_local || contains_host(&self.own, host) || contains_host(&self.allowed, host) || is_certified()
+        self.names.contains(host) || contains_host(&self.allowed, host) || is_certified()
     }
 
-    /// Whether the client has presented a certificate, or the store will ask it for credentials.
-    fn authenticates(&self, client: &ClientOrigin) -> bool {
-        client.certificate_name.is_some() || self.auth.is_required()
+    /// Accepts an unknown host if the client has presented a certificate, or the store will ask it for credentials.
+    fn check_unknown(&self, host: &str, is_browser: bool, client: &ClientOrigin) -> Result<(), Problem> {
+        let (kind, condition) = match &self.auth {
+            _ if is_browser => (ProblemType::Forbidden, "from a browser"),
+            _ if client.certificate_name.is_some() => return Ok(()),
+            None => (ProblemType::Forbidden, "at this address"),
+            Some(auth) => match auth.is_required() {
+                Some(true) => return Ok(()),
+                Some(false) => (ProblemType::Forbidden, "while authentication is disabled"),
+                // The clients of a protected cluster must try another node, as after any other sign of a restart.
+                None => (ProblemType::NotReady, "until it is ready and finds authentication enabled"),
+            },
+        };
+        Err(kind.problem(format!(
+            "this node does not know the host name {host:?}, and accepts only known names {condition}; if the name is \
+             yours, add it to the node's {}, or use the node's IP address",
+            self.setting
+        )))
     }
-}
-
-fn contains_host(names: &[String], host: &str) -> bool {
-    names.iter().any(|name| name.trim_end_matches('.').eq_ignore_ascii_case(host))
 }
 
 fn is_safe<B>(request: &Request<B>) -> bool {
@@ -165,13 +174,19 @@ fn host_of(authority: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use axum::response::IntoResponse;
+
     use super::*;
 
     const BROWSER: (&str, &str) =
         ("User-Agent", "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0");
 
     fn hosts() -> HostPolicy {
-        HostPolicy::new(vec!["n1.internal.example.".into()], vec!["kv.example.com".into()], AuthRequired::default())
+        hosts_with(AuthRequired::default())
+    }
+
+    fn hosts_with(auth: AuthRequired) -> HostPolicy {
+        HostPolicy::new(&["n1.internal.example.".into()], vec!["kv.example.com".into()], "--allowed-hosts", auth)
     }
 
     fn check(method: &str, host: &str, headers: &[(&str, &str)]) -> bool {
@@ -187,8 +202,8 @@ mod tests {
     }
 
     #[test]
-    fn loopback_listener_accepts_only_known_hosts() {
-        let hosts = hosts().for_listener(true, None, false);
+    fn without_authentication_a_listener_accepts_only_known_hosts() {
+        let hosts = hosts().for_listener(false, None, false);
         for (method, path, host, is_served) in [
             ("GET", "/kv/a", "evil.example:8080", false),
             ("PUT", "/kv/a", "evil.example", false),
@@ -228,28 +243,24 @@ mod tests {
     }
 
     #[test]
-    fn authentication_lifts_the_check_on_loopback_except_for_browsers_and_metrics() {
-        let all = hosts();
-        let api = all.for_listener(true, None, false);
-        let metrics = all.for_listener(true, None, true);
-        let foreign = |headers: &[(&str, &str)]| request("GET", "/metrics", "lb.example.org", headers);
-        assert!(api.check(&foreign(&[]), &ClientOrigin::default()).is_err(), "the node has not started");
-        all.auth.set_source(|| true);
-        assert!(api.check(&foreign(&[]), &ClientOrigin::default()).is_ok());
-        assert!(
-            api.check(&foreign(&[BROWSER]), &ClientOrigin::default()).is_err()
-                && metrics.check(&foreign(&[]), &ClientOrigin::default()).is_err()
-        );
-    }
-
-    #[test]
-    fn non_browsers_may_use_any_host_beyond_loopback() {
+    fn authentication_lifts_the_check_except_for_browsers_and_metrics_on_loopback() {
+        // PowerShell is no browser. Like browsers, the fetch of Node.js sends the second header.
         let shell = "Mozilla/5.0 (Windows NT 10.0; Microsoft Windows 10.0.19045; en-US) PowerShell/7.4.0";
-        for agent in ["curl/8.5.0", "Go-http-client/1.1", "python-requests/2.32", "node", shell] {
-            // Like browsers, the fetch of Node.js sends this header.
-            let headers = [("User-Agent", agent), ("Sec-Fetch-Mode", "cors")];
-            for host in ["quorate.default.svc.cluster.local:8080", "lb.example.org", "", "127.0.0.1:8080"] {
-                assert!(check("GET", host, &headers) && check("DELETE", host, &headers), "{agent} {host}");
+        let program = [("User-Agent", shell), ("Sec-Fetch-Mode", "cors")];
+        let certified = ClientOrigin { certificate_name: Some("ann".into()), ..ClientOrigin::default() };
+        for (is_required, expected) in [(None, 503), (Some(false), 403), (Some(true), 200)] {
+            let auth = AuthRequired::default();
+            auth.set_source(move || is_required);
+            for (is_loopback, is_monitoring) in [(false, false), (false, true), (true, false), (true, true)] {
+                let hosts = hosts_with(auth.clone()).for_listener(is_loopback, None, is_monitoring);
+                let status = |headers: &[(&str, &str)], client: &ClientOrigin| {
+                    let checked = hosts.check(&request("GET", "/metrics", "lb.example.org", headers), client);
+                    checked.into_response().status().as_u16()
+                };
+                let expected = if is_loopback && is_monitoring { 403 } else { expected };
+                assert_eq!(status(&program, &ClientOrigin::default()), expected, "{is_required:?} {hosts:?}");
+                assert_eq!(status(&program, &certified), 200);
+                assert_eq!(status(&[BROWSER], &certified), 403);
             }
         }
     }
@@ -269,7 +280,7 @@ mod tests {
             ("evil.example:8080", false),
             ("127.0.0.1.evil.example", false),
             ("localhost.evil.example:8080", false),
-            ("1.2.3.4.5", false),
+            ("1.2.3.4.example", false),
         ] {
             assert_eq!(check("GET", host, &[BROWSER]), known, "{host}");
             let same = [("Origin", &*format!("http://{host}"))];

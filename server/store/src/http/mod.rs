@@ -26,6 +26,7 @@ mod connection;
 mod connection_limit;
 mod framing;
 mod handshake;
+mod host_names;
 mod hosts;
 mod http2;
 mod listener;

@@ -32,13 +32,15 @@ pub struct Settings {
     pub own_hosts: Vec<String>,
     /// Further host names, whose pages may write.
     pub allowed_hosts: Vec<String>,
+    /// The flag or method that sets `allowed_hosts`, for messages.
+    pub allowed_hosts_setting: &'static str,
     /// Whether `/v3/…` is served.
     pub has_gateway: bool,
     /// Whether the data directory gets the file by which scripts recognize an initialized etcd member.
     pub has_etcd_marker: bool,
     /// The conversion of etcd's data directory.
     pub migration: Migration,
-    /// Enables authentication in a cluster that has none yet.
+    /// Enables authentication, and keeps this node from serving without it.
     pub root_password: Option<RootPassword>,
     /// Receives the audit events.
     pub auditor: Option<Box<dyn Auditor>>,

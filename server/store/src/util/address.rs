@@ -159,6 +159,14 @@ impl FromStr for Address {
     }
 }
 
+/// The host name of this machine.
+///
+/// # Errors
+/// The system has no `/proc`.
+pub fn machine_name() -> std::io::Result<String> {
+    std::fs::read_to_string("/proc/sys/kernel/hostname").map(|name| name.trim().to_owned())
+}
+
 /// Whether `host` is a name, an IPv4 address, or an IPv6 address in brackets.
 pub fn is_host(host: &str) -> bool {
     if let Some(v6) = host.strip_prefix('[') {

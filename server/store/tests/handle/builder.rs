@@ -35,6 +35,33 @@ async fn clients_and_the_application_share_the_store_and_the_address() {
 }
 
 #[tokio::test]
+async fn lone_store_has_no_peer_port_and_advertises_its_current_client_address() {
+    let dir = TempDir::new().expect("a directory");
+    for _ in 0..2 {
+        let builder = Store::builder(NodeConfig::durable("n1", dir.path())).serve("127.0.0.1:0");
+        let store = builder.start().await.expect("it starts");
+        within(store.ready()).await.expect("it runs");
+        assert!(store.status().nodes[0].member.peer_addrs.is_empty());
+        let url = &store.api_urls()[0];
+        let members = async || http(url, "POST /v3/cluster/member/list", "{}").await.expect("a response").1;
+        eventually(async || members().await.contains(url)).await;
+        store.stop().await.expect("it stops");
+    }
+}
+
+#[tokio::test]
+async fn foreign_host_is_rejected_with_the_method_that_allows_it() {
+    let mut node = NodeConfig::in_memory("n1");
+    node.api_addrs = vec!["advertised.example:80".to_owned()];
+    let store = Store::builder(node).serve("127.0.0.1:0").allow_host("lb.example").start().await.expect("it starts");
+    within(store.ready()).await.expect("it runs");
+    let get = async |host| http(&store.api_urls()[0], &format!("GET http://{host}/kv"), "").await.expect("a response");
+    let (status, body) = get("rebound.example").await;
+    assert!(status == 403 && body.contains("Builder::allow_host"), "{body}");
+    assert_eq!([get("advertised.example").await.0, get("lb.example").await.0], [200, 200]);
+}
+
+#[tokio::test]
 async fn metrics_address_has_no_routes_of_the_application() {
     let [address] = free_addresses(73);
     let builder = Store::builder(NodeConfig::in_memory("n1")).serve("127.0.0.1:0").serve_metrics(&address);

@@ -25,7 +25,7 @@ use crate::observability::metrics::{MetricsExporter, RouteSet};
 use crate::observability::request_log::RequestLog;
 use crate::service::RequestObserver;
 use crate::service::memory::MemoryPool;
-use crate::util::address::Address;
+use crate::util::address::{Address, machine_name};
 use crate::util::url::{Url, with_scheme};
 
 /// The routes of the program that embeds the store.
@@ -65,8 +65,9 @@ impl Frontend {
         is_migrating: bool,
     ) -> Result<(), BindError> {
         let sockets = bind_all(&settings.listeners, self.tls.as_ref()).await?;
+        let allowed = settings.allowed_hosts.clone();
         let hosts =
-            HostPolicy::new(settings.own_hosts.clone(), settings.allowed_hosts.clone(), self.authentication.clone());
+            HostPolicy::new(&own_hosts(settings), allowed, settings.allowed_hosts_setting, self.authentication.clone());
         let bytes_max = message_bytes_max(&settings.options);
         let http = || HttpServer::new(hosts, self.request_log.clone(), memory.clone(), bytes_max);
         self.servers = Servers::start(http, sockets, is_migrating);
@@ -95,7 +96,7 @@ impl Frontend {
     pub(super) fn open(&mut self, store: &Store, metrics: &MetricsExporter) {
         let service = metrics.store();
         let source = service.clone();
-        self.authentication.set_source(move || source.requires_authentication());
+        self.authentication.set_source(move || source.is_known_to_be_protected());
         let waiting = service.clone();
         self.servers.accept_after(async move { waiting.wait_until_ready().await });
         let limits = Limits::default();
@@ -127,6 +128,16 @@ impl Frontend {
     pub(super) async fn stopped(&mut self) {
         self.servers.stopped().await;
     }
+}
+
+/// The hosts in the node's configuration, its name, and that of its machine.
+fn own_hosts(settings: &Settings) -> Vec<String> {
+    let advertised = settings.node.api_addrs.iter().filter_map(|url| url.parse::<Url>().ok());
+    let mut hosts = settings.own_hosts.clone();
+    hosts.extend(advertised.map(|url| url.address.host().to_owned()));
+    hosts.push(settings.node.name.clone());
+    hosts.extend(machine_name());
+    hosts
 }
 
 /// The node's own `api_addrs`, or else the bound addresses. A wildcard gets the host that peers dial.
