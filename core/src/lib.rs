@@ -62,6 +62,9 @@ pub mod admission;
 #[doc(hidden)]
 pub mod archive;
 pub mod bootstrap;
+// For our own crates: it may change in any release. The format does not.
+#[doc(hidden)]
+pub mod cluster_secret;
 pub mod cluster_time;
 pub mod config;
 pub mod copied_disk;
@@ -99,7 +102,7 @@ pub use types::{
 };
 
 // The state machine interface.
-pub use machine::{Context, RevisionSkip, Revisions, StateMachine, StateMut, StateRef, fenced};
+pub use machine::{Context, JoinCheck, RevisionSkip, Revisions, StateMachine, StateMut, StateRef, fenced};
 pub use value::{Layout, Value, ValueTail};
 
 // Metering of reads.

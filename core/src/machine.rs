@@ -248,7 +248,17 @@ pub trait StateMachine: Send + Sync + 'static {
     fn archive_revisions(&self) -> Option<&'static dyn Revisions> {
         None
     }
+
+    /// For a machine with users: the check of whether a state admits only nodes that have a peer credential.
+    #[doc(hidden)]
+    fn join_check(&self) -> Option<JoinCheck> {
+        None
+    }
 }
+
+/// See [`StateMachine::join_check`].
+#[doc(hidden)]
+pub type JoinCheck = fn(&dyn StateRef) -> bool;
 
 /// The revisions of a state machine. They never decrease.
 #[doc(hidden)]
@@ -294,5 +304,9 @@ impl<M: StateMachine + ?Sized> StateMachine for std::sync::Arc<M> {
 
     fn archive_revisions(&self) -> Option<&'static dyn Revisions> {
         (**self).archive_revisions()
+    }
+
+    fn join_check(&self) -> Option<JoinCheck> {
+        (**self).join_check()
     }
 }

@@ -196,7 +196,8 @@ pub struct StoredMembership {
 /// | 2 | the [time](crate::cluster_time) in commands, and ticks |
 /// | 3 | the number of [restores](crate::Context::restores) |
 /// | 4 | [store format 2](crate::store_index), to which each node converts its own store |
-pub const FEATURE_LEVEL: u32 = 4;
+/// | 5 | the cluster secret, which members prove to each other |
+pub const FEATURE_LEVEL: u32 = 5;
 
 /// Identifies a client's write, for deduplication: see [`exactly_once`](crate::exactly_once).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

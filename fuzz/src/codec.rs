@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use bytes::{Bytes, BytesMut};
 use quorate_core::admission::Admission;
 use quorate_core::bootstrap::{BootstrapRecord, Promise};
+use quorate_core::cluster_secret::SecretRecord;
 use quorate_core::log::record;
 use quorate_core::wire::{
     AppendRequest, AppendResponse, FRAME_BYTES_MAX, Frame, FrameError, FrameKind, HANDSHAKE_BYTES_MAX, HandshakeError,
@@ -154,6 +155,9 @@ fn small_files(content: &[u8]) {
         }
         if let Ok(promise) = Promise::from_file(&file) {
             assert_eq!(Promise::from_file(&promise.to_file()), Ok(promise));
+        }
+        if let Ok(record) = SecretRecord::from_file(&file) {
+            assert_eq!(SecretRecord::from_file(&record.to_file()), Ok(record));
         }
         if let Ok(admission) = Admission::from_file(&file) {
             assert_eq!(Admission::from_file(&admission.to_file()), Ok(admission));

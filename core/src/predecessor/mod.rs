@@ -76,8 +76,8 @@ pub fn classify_dial(state: SingleNodeState, name: &str, token: &str, target: Op
             SingleNodeState::Refusing => DialReaction::Ignore,
         };
     };
-    // A node that joined without a token does not know its cluster's token.
-    let is_other_token = !target.has_token(token) && !target.has_token(DEFAULT_TOKEN) && token != DEFAULT_TOKEN;
+    // A member that was added without a token may not know its cluster's token.
+    let is_other_token = !target.has_token(token) && !target.has_token(DEFAULT_TOKEN);
     if !target.is_named(name) || is_other_token {
         return DialReaction::Ignore;
     }

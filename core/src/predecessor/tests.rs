@@ -17,11 +17,11 @@ fn every_combination_has_the_verdict_of_the_table() {
         (Contact::NotYet, [Listen, Ignore, Ignore, Ignore]),
         (Contact::Lost, [Join, Refuse, Ignore, Tell]),
     ];
-    // The default token matches any token.
+    // A member with the default token may not know its cluster's.
     for (own, theirs, is_other) in [
         (DEFAULT_TOKEN, DEFAULT_TOKEN, false),
         ("a", DEFAULT_TOKEN, false),
-        (DEFAULT_TOKEN, "a", false),
+        (DEFAULT_TOKEN, "a", true),
         ("a", "a", false),
         ("a", "b", true),
     ] {

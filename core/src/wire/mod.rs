@@ -26,6 +26,8 @@ mod member;
 mod message;
 mod pull;
 mod rope;
+#[doc(hidden)]
+pub mod secret;
 pub mod value_copy;
 
 pub use append::{AppendRequest, AppendResponse, ENTRIES_MAX};

@@ -17,6 +17,7 @@ use quorate_core::admission::Admission;
 use quorate_core::bootstrap::{
     Announcement, Bootstrap, BootstrapRecord, Claim, Decision, Doubt, InitialCluster, Promise,
 };
+use quorate_core::cluster_secret::{ClusterSecret, SecretRecord};
 use quorate_core::log::format::LogIdentity;
 use quorate_core::log::record::Record;
 use quorate_core::log::recovery::{recover, scan_segment};
@@ -207,6 +208,14 @@ fn admission() {
     let admission = Admission { cluster: ClusterId(0xc1), node: NodeId(0xa4), at: LogId::new(3, 13) };
     let stored = golden("admission-v1", &admission.to_file());
     assert_eq!(Admission::from_file(&stored), Ok(admission));
+}
+
+#[test]
+fn cluster_secret() {
+    let secret = ClusterSecret { cluster: 0xc1, key: (0..32).collect(), is_enforced: true };
+    let record = SecretRecord::new(secret, vec!["n3:2380".to_owned()]);
+    let stored = golden("secret-v1", &record.to_file());
+    assert_eq!(SecretRecord::from_file(&stored), Ok(record));
 }
 
 #[test]

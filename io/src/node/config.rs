@@ -91,7 +91,7 @@ pub struct NodeConfig {
     /// client authentication, and the files must name the trusted CAs.
     pub peer_tls: Option<TlsFiles>,
     /// The shared secret that authenticates peer connections without TLS. Unrelated to the token of `initial_cluster`,
-    /// which is not secret.
+    /// which is not secret. In any `peer_mode`, a node joins by itself only if it has this token or a certificate.
     pub peer_token: Option<PeerToken>,
     /// How strictly `peer_tls`, or else `peer_token`, is enforced. Has no effect without either.
     pub peer_mode: PeerMode,
@@ -172,6 +172,10 @@ pub struct NodeConfig {
     /// The [`FEATURE_LEVEL`] that this binary supports. The simulator lowers it to model older versions.
     #[doc(hidden)]
     pub feature_level: u32,
+    /// Whether a node needs a peer credential to join, whatever the state says. The store sets it if it is about to
+    /// enable authentication.
+    #[doc(hidden)]
+    pub requires_credential: bool,
     /// The store's thresholds. The simulator lowers them.
     #[doc(hidden)]
     pub store_thresholds: Thresholds,
@@ -226,6 +230,7 @@ impl NodeConfig {
             compaction: CompactionConfig::default(),
             transport: TransportConfig::default(),
             feature_level: FEATURE_LEVEL,
+            requires_credential: false,
             store_thresholds: Thresholds::default(),
             initial_data: None,
             builder_error: None,

@@ -68,7 +68,7 @@ pub enum StartError {
         /// The last entry of the lost snapshot. The log lacks some entries up to it.
         snapshot: LogId,
     },
-    /// The bootstrap or admission record is corrupt.
+    /// The bootstrap record, the admission record or the cluster's secret is corrupt.
     #[error("{}: {error}", path.display())]
     Record {
         /// The file.

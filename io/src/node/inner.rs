@@ -86,6 +86,7 @@ impl NodeInner {
             writes: writes.clone(),
             peers: peers.clone(),
             replacements: Mutex::default(),
+            secret_file: Default::default(),
         });
         let fanout = Fanout::new(&ctx);
         let scrubber = Scrubber::new(&ctx);

@@ -6,13 +6,14 @@ use std::path::Path;
 
 use quorate_core::admission::{self, Admission};
 use quorate_core::bootstrap::{self, BootstrapRecord, Claim, PROMISE_FILE_NAME, Promise, RecordFileError};
+use quorate_core::cluster_secret::{self, SecretRecord};
 use quorate_core::disk::{Disk, File, OpenMode, read_file};
 use quorate_core::identity::{self, IdentityError};
 use quorate_core::log::LogCorruption;
 use quorate_core::log::format::{BatchKind, LogIdentity, parse_segment_name, parse_spare_name, segment_name};
 use quorate_core::log::record::{Base, Record};
 use quorate_core::log::recovery::{CorruptionKind, Found, FoundBatch, Recovered, SegmentFacts, Tail, recover};
-use quorate_core::{LogId, Membership};
+use quorate_core::{ClusterId, LogId, Membership};
 
 use crate::node::{RESTORE_MARKER, RESTORED_BACKUP, RealDisk};
 use crate::platform::DynDisk;
@@ -66,7 +67,7 @@ fn is_data(name: &str) -> bool {
 
 /// Whether an entry of a data directory is part of a node's data. The lock and the reserve are not.
 pub fn is_node_file(name: &str) -> bool {
-    let others = [STORE_DIR, PROMISE_FILE_NAME, admission::FILE_NAME, RESTORED_BACKUP];
+    let others = [STORE_DIR, PROMISE_FILE_NAME, admission::FILE_NAME, cluster_secret::FILE_NAME, RESTORED_BACKUP];
     is_data(name) || others.contains(&name) || parse_spare_name(name).is_some()
 }
 
@@ -109,6 +110,7 @@ pub fn inspect_on(disk: &DynDisk, dir: &Path, records: bool) -> io::Result<Inspe
         report.promise(disk, dir)?;
     }
     report.admission(disk, dir)?;
+    report.secret(disk, dir)?;
     let applied = report.store(disk, dir)?;
     report.log(disk, dir, identity, applied, records)?;
     Ok(Inspection { text: report.text, damage: report.corruption })
@@ -248,6 +250,19 @@ impl InspectReport {
                 self.line("admission", format_args!("node {node} to cluster {cluster}, by membership {at}"));
             }
             Some(Err(error)) => self.bad_record("admission", &path, &error),
+        }
+        Ok(())
+    }
+
+    fn secret(&mut self, disk: &DynDisk, dir: &Path) -> io::Result<()> {
+        let path = dir.join(cluster_secret::FILE_NAME);
+        match read_if_exists(disk, &path)?.map(|bytes| SecretRecord::from_file(&bytes)) {
+            None => {}
+            Some(Ok(SecretRecord { secret, .. })) => {
+                let state = if secret.is_enforced { "enforced" } else { "not enforced yet" };
+                self.line("secret", format_args!("of cluster {}, {state}", ClusterId(secret.cluster)));
+            }
+            Some(Err(error)) => self.bad_record("secret", &path, &error),
         }
         Ok(())
     }

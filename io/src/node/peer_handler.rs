@@ -15,6 +15,7 @@ use futures_util::stream::{BoxStream, StreamExt, once, unfold};
 use quorate_core::copied_disk::copied;
 use quorate_core::process::Promises;
 use quorate_core::snapshot::{Manifest, ResumePoint, Trailer};
+use quorate_core::wire::secret::SecretRequest;
 use quorate_core::wire::{
     AppendRequest, AppendResponse, DialTarget, FanoutQuery, HandshakeError, Hello, PullProgress, PulledPart, Reason,
     RejectCode, Request, Response, ResponseEnvelope, SnapshotMeta, SnapshotPart, TransferLeader, VoteRequest,
@@ -227,6 +228,9 @@ impl PeerService for PeerHandler {
             Request::TransferLeader(request) => self.transfer(&from, request).await,
             Request::Write(write) => Ok(self.node.writes.handle_write(write).await),
             Request::ReadIndex => return self.node.reads.handle_read_index().await,
+            Request::Bootstrap(payload) if let Some(request) = SecretRequest::in_ping(&payload) => {
+                self.node.members.handle_secret(&from, request).await
+            }
             Request::Bootstrap(payload) => match FanoutQuery::in_ping(&payload) {
                 None => Ok(Response::Bootstrap(self.node.cluster.handle_bootstrap(&from, payload))),
                 Some(query) => match self.node.ctx.check_same_cluster(from.cluster_id) {

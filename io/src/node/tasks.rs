@@ -26,6 +26,7 @@ impl NodeInner {
         }
         self.run(|node| async move { node.members.watch_members().await });
         self.run(|node| async move { node.members.reconcile().await });
+        self.run(|node| async move { node.members.agree_on_secret().await });
         self.run(|node| async move { node.leaders.run_election_timer(quiet).await });
         self.run(|node| async move { node.leaders.follow_priorities().await });
         self.run(|node| async move { node.watch_disk_stall().await });

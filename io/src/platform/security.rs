@@ -105,7 +105,11 @@ impl FromStr for PeerMode {
 /// assert_eq!(format!("{token:?}"), "PeerToken(..)");
 /// ```
 #[derive(Clone)]
-pub struct PeerToken(Vec<u8>);
+pub struct PeerToken {
+    secret: Vec<u8>,
+    /// Other tokens that a dialling peer may prove.
+    extra: Vec<Vec<u8>>,
+}
 
 impl PeerToken {
     /// A token of these bytes, which should be random. Leading and trailing whitespace is trimmed.
@@ -119,11 +123,34 @@ impl PeerToken {
                 "a peer token needs at least {TOKEN_BYTES_MIN} bytes: make one with `head -c 32 /dev/urandom | base64`"
             ));
         }
-        Ok(Self(secret.to_vec()))
+        Ok(Self { secret: secret.to_vec(), extra: Vec::new() })
     }
 
+    /// Also accepts peers that dial with `extra`. The node still dials with this token. To rotate a token, do rolling
+    /// restarts with `old.accepting(new)`, then `new.accepting(old)`, then `new`.
+    ///
+    /// ```
+    /// use quorate::PeerToken;
+    ///
+    /// let old = PeerToken::new("kDq1v0lS7mXo4TzBf9wYc2Ne").unwrap();
+    /// let new = PeerToken::new("R8uGh3pLz6AaW1dVxC5nJt0y").unwrap();
+    /// quorate::NodeConfig::durable("n1", "data/n1").peer_token(old.accepting(new));
+    /// ```
+    #[must_use]
+    pub fn accepting(mut self, extra: Self) -> Self {
+        self.extra.push(extra.secret);
+        self.extra.extend(extra.extra);
+        self
+    }
+
+    /// The token with which this node dials.
     pub(crate) fn secret(&self) -> &[u8] {
-        &self.0
+        &self.secret
+    }
+
+    /// The tokens that a dialling peer may prove, this node's own first.
+    pub(crate) fn accepted(&self) -> impl Iterator<Item = &[u8]> {
+        std::iter::once(&self.secret).chain(&self.extra).map(Vec::as_slice)
     }
 }
 

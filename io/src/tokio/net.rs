@@ -43,7 +43,8 @@ impl TcpNet {
             && let Some(gap) = self.protection.insecure_reason()
         {
             tracing::warn!(
-                "ANYONE WHO REACHES {addr} CAN READ AND CHANGE ALL DATA: this node listens there for peers {gap}"
+                "ANYONE WHO REACHES {addr} CAN JOIN THE CLUSTER, unless it requires authentication, and so read and \
+                 change all data: this node listens there for peers {gap}"
             );
         }
     }

@@ -25,6 +25,8 @@ pub(crate) struct PeerIdentity {
     pub(crate) process: Process,
     /// The human-readable name.
     pub(crate) name: String,
+    /// Whether the peer has a trusted certificate, or has proven the peer token or the cluster's secret.
+    pub(crate) has_credential: bool,
 }
 
 /// The names that identify a node.

@@ -7,7 +7,8 @@ use std::time::Duration;
 pub struct TransportConfig {
     /// The connect timeout for one address, in milliseconds. Default 1000.
     pub connect_ms: u64,
-    /// The handshake timeout on either side, including TLS or the token challenge, in milliseconds. Default 2000.
+    /// The handshake timeout on either side, including TLS or the token challenge, in milliseconds. The proof of the
+    /// cluster's secret may take as long again. Default 2000.
     pub handshake_ms: u64,
     /// The initial backoff after a failed dial, during which calls fail immediately, in milliseconds. It doubles with
     /// every failure; jitter subtracts up to half. Default 20.

@@ -15,7 +15,8 @@ use quorate_core::{ClusterId, probe};
 
 use super::cert_binding::PeerIdentity;
 use super::config::{TransportConfig, ms};
-use super::handshake::{DialledConnection, small_frame};
+use super::frames::small_frame;
+use super::handshake::DialledConnection;
 use super::known_peers::PresenceGuard;
 use super::queue::{BoundedQueue, Latch, PushError, detach};
 use super::{CallError, NotSentReason, UnknownReason};

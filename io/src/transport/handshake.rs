@@ -7,21 +7,27 @@ use std::sync::{Arc, Mutex};
 use bytes::{Bytes, BytesMut};
 use openraft_rt::AsyncRuntime;
 use quorate_core::process::Process;
+use quorate_core::wire::secret::ProofField;
 use quorate_core::wire::{
-    DialTarget, Frame, FrameError, FrameKind, HANDSHAKE_BYTES_MAX, HandshakeError, Hello, PROTOCOL_VERSION, Purpose,
-    RejectCode, Welcome, decode_frame, encode_frame,
+    DialTarget, FrameKind, HandshakeError, Hello, PROTOCOL_VERSION, Purpose, RejectCode, Welcome,
 };
 use quorate_core::{ClusterId, LogId, NodeId, probe};
 
 use super::NotSentReason;
 use super::cert_binding::{CertBindings, PeerIdentity};
 use super::config::{TransportConfig, ms};
+use super::frames::{read_handshake, small_frame};
 use super::known_peers::{KnownPeers, PresenceGuard};
+use super::proof::{PeerKeys, Transcript, random_bytes};
 use super::queue::Latch;
 use super::traffic::{MeteredHalf, TrafficStats};
 use crate::platform::net::{Net, PeerCredential, ReadHalf, WriteHalf};
 use crate::platform::{DynNet, DynRead, DynWrite, Runtime};
 use crate::sync::lock;
+
+/// What is wrong with a node that claims to be a member, and the remedy.
+pub(super) const NO_SECRET: &str = "does not prove the cluster's secret. If it is a member that has lost the file \
+                                    `secret`, copy that file from another member's data directory, and restart it";
 
 /// This node's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +50,7 @@ pub struct SharedIdentity(Arc<IdentityState>);
 
 struct IdentityState {
     local: Mutex<LocalIdentity>,
+    keys: PeerKeys,
     known: KnownPeers,
     traffic: TrafficStats,
     /// The first rejection that concerns this node's disk.
@@ -62,12 +69,18 @@ struct WantedPeers {
 }
 
 impl SharedIdentity {
-    /// Creates a handle to `identity`.
+    /// Creates a handle to `identity`, which can prove nothing.
     pub fn new(identity: LocalIdentity) -> Self {
+        Self::with_keys(identity, PeerKeys::default())
+    }
+
+    /// Creates a handle to `identity`.
+    pub(crate) fn with_keys(identity: LocalIdentity, keys: PeerKeys) -> Self {
         let local = Mutex::new(identity);
         let rejected = Latch::new();
         Self(Arc::new(IdentityState {
             local,
+            keys,
             known: KnownPeers::default(),
             traffic: TrafficStats::default(),
             rejection: Mutex::default(),
@@ -103,6 +116,11 @@ impl SharedIdentity {
     /// The current identity.
     pub fn get(&self) -> LocalIdentity {
         lock(&self.0.local).clone()
+    }
+
+    /// The keys that handshakes prove.
+    pub(crate) fn keys(&self) -> &PeerKeys {
+        &self.0.keys
     }
 
     /// The known processes of peers.
@@ -151,24 +169,6 @@ impl SharedIdentity {
     }
 }
 
-/// A frame whose payload is known to be small.
-pub(super) fn small_frame(kind: FrameKind, what: u8, id: u64, payload: Vec<Bytes>) -> Vec<Bytes> {
-    encode_frame(kind, what, id, payload).expect("the payload is far below the limit of a frame")
-}
-
-/// Reads one handshake frame. Buffers at most [`HANDSHAKE_BYTES_MAX`] plus one read from an unauthenticated peer.
-pub(super) async fn read_handshake(read: &mut impl ReadHalf, buf: &mut BytesMut) -> io::Result<Frame> {
-    loop {
-        let invalid = |e: FrameError| io::Error::new(io::ErrorKind::InvalidData, e);
-        if let Some(frame) = decode_frame(buf, HANDSHAKE_BYTES_MAX).map_err(invalid)? {
-            return Ok(frame);
-        }
-        if read.read(buf).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-    }
-}
-
 /// An outbound connection after a successful handshake.
 pub(super) struct DialledConnection {
     pub(super) read: MeteredHalf<DynRead>,
@@ -211,22 +211,32 @@ pub(super) async fn handshake(
         membership: local.membership,
     };
     let sent_wanted = wanted.is_some();
-    let exchange = async {
+    // If the secret is enforced meanwhile, this connection is one of those that were open before.
+    let is_enforced = identity.keys().is_enforced(hello.cluster_id);
+    let key = identity.keys().of_dialler(hello.cluster_id).into_iter().next();
+    let mut payload = hello.encode();
+    payload.extend(wanted.map(|wanted| wanted.encode()));
+    payload.extend(key.as_ref().map(|_| ProofField::to_suffix(random_bytes().into())));
+    let payload = Bytes::from(payload.concat());
+    let mut buf = BytesMut::new();
+    let greeting = async {
         let (mut read, mut write) = net.secure_outbound(host, read, write).await?;
-        let payload = hello.encode().into_iter().chain(wanted.map(|wanted| wanted.encode())).collect();
-        write.write(small_frame(FrameKind::Hello, 0, 0, payload)).await?;
-        let mut buf = BytesMut::new();
+        write.write(small_frame(FrameKind::Hello, 0, 0, vec![payload.clone()])).await?;
         let frame = read_handshake(&mut read, &mut buf).await?;
-        io::Result::Ok((read, write, frame, buf))
+        Ok((read, write, frame))
     };
-    let (read, write, frame, buf) = Runtime::timeout(ms(config.handshake_ms), exchange)
-        .await
-        .inspect_err(|_| probe!("transport: a handshake times out"))
-        .map_err(|_| unreachable(&"timeout in the handshake"))?
-        .map_err(|e| match e.kind() {
-            io::ErrorKind::PermissionDenied => NotSentReason::AuthFailed(format!("{host}: {e}")),
-            _ => unreachable(&e),
-        })?;
+    let (mut read, mut write, mut frame) = exchange(config, (host, addr), greeting).await?;
+    let mut is_proven = false;
+    if let Some(key) = key.filter(|_| frame.kind == FrameKind::Ping) {
+        let transcript = Transcript { hello: payload, nonce: frame.payload };
+        let proving = async {
+            transcript.prove(&key, &mut write).await?;
+            read_handshake(&mut read, &mut buf).await
+        };
+        frame = exchange(config, (host, addr), proving).await?;
+        let proof = ProofField::of_payload(frame.payload.clone());
+        is_proven = proof.is_ok_and(|proof| transcript.is_accepted_with(&key, &proof));
+    }
     let welcome = match frame.kind {
         FrameKind::Welcome => Welcome::decode(frame.payload).map_err(|e| unreachable(&e))?,
         FrameKind::Refused => {
@@ -237,7 +247,8 @@ pub(super) async fn handshake(
         _ => return Err(unreachable(&"not a handshake response")),
     };
     let Welcome { cluster_id, node_id, process, name, .. } = welcome;
-    let peer = PeerIdentity { node_id, cluster_id, process, name };
+    let has_credential = is_proven || read.credential().is_some();
+    let peer = PeerIdentity { node_id, cluster_id, process, name, has_credential };
     if expect.is_some_and(|id| id != peer.node_id) {
         let text = format!("{addr} is now node {}", peer.node_id);
         return Err(NotSentReason::Rejected(HandshakeError::new(RejectCode::NotThisNode, text)));
@@ -248,9 +259,35 @@ pub(super) async fn handshake(
     }
     let bound = identity.check_binding(&peer, read.credential().as_deref());
     bound.map_err(|why| NotSentReason::AuthFailed(format!("{host}: {why}")))?;
-    let presence = identity.known().admit(peer.node_id, &peer.process).map_err(NotSentReason::StaleProcess)?;
+    let is_trusted = has_credential || !is_enforced;
+    let presence = identity.known().admit(peer.node_id, &peer.process, is_trusted);
+    let presence = presence.map_err(NotSentReason::StaleProcess)?;
+    // Data goes to members, which are dialled by id, and a snapshot comes from any address.
+    let needs_member = expect.is_some() || purpose == Purpose::Bulk;
+    if !is_trusted && (needs_member || peer.cluster_id != ClusterId::NONE) {
+        return Err(NotSentReason::AuthFailed(format!("{host}: the node there {NO_SECRET}")));
+    }
     let (read, write) = identity.traffic().meter(peer.node_id, read, write);
     Ok(DialledConnection { read, write, buf, peer, local_cluster: hello.cluster_id, sent_wanted, presence })
+}
+
+/// One step of the dialling side. Each has its own timeout, so that a distant peer has time for all round trips.
+async fn exchange<T: Send>(
+    config: &TransportConfig,
+    (host, addr): (&str, &str),
+    step: impl Future<Output = io::Result<T>> + Send,
+) -> Result<T, NotSentReason> {
+    match Runtime::timeout(ms(config.handshake_ms), step).await {
+        Ok(Ok(result)) => Ok(result),
+        Ok(Err(e)) if e.kind() == io::ErrorKind::PermissionDenied => {
+            Err(NotSentReason::AuthFailed(format!("{host}: {e}")))
+        }
+        Ok(Err(e)) => Err(NotSentReason::Unreachable(format!("{addr}: {e}"))),
+        Err(_) => {
+            probe!("transport: a handshake times out");
+            Err(NotSentReason::Unreachable(format!("{addr}: timeout in the handshake")))
+        }
+    }
 }
 
 /// Whether both ids are set and differ.

@@ -21,9 +21,11 @@ mod client;
 mod config;
 mod connection;
 mod dial;
+mod frames;
 mod handshake;
 mod handshake_limit;
 mod known_peers;
+mod proof;
 mod queue;
 mod resolver;
 mod server;
@@ -40,6 +42,7 @@ pub(crate) use cert_binding::{CertBindings, NodeNames};
 pub use client::{PeerClient, PeerTarget};
 pub use config::TransportConfig;
 pub use handshake::{LocalIdentity, SharedIdentity};
+pub(crate) use proof::{PeerKeys, random_bytes};
 pub(crate) use server::{PeerServer, PeerService};
 pub(crate) use snapshot::{PullStream, SnapshotStream};
 
@@ -104,7 +107,7 @@ pub enum NotSentReason {
     /// This node rejected the peer's process: see [`quorate_core::process`].
     #[error("the peer's process is {0}")]
     StaleProcess(HandshakeError),
-    /// One side rejected the other's certificate or token.
+    /// One side rejected the other's certificate, token or secret.
     #[error("{0}")]
     AuthFailed(String),
     /// No connection was established before the request's deadline.

@@ -10,6 +10,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::stream::{BoxStream, StreamExt, unfold};
 use openraft_rt::{AsyncRuntime, Select2, Select3};
 use quorate_core::snapshot::ResumePoint;
+use quorate_core::wire::secret::ProofField;
 use quorate_core::wire::{
     AppendRequest, AppendResponse, DialTarget, FRAME_BYTES_MAX, Frame, FrameKind, HandshakeError, Hello, PullProgress,
     PullRequest, PulledPart, Reason, RejectCode, Request, Response, ResponseEnvelope, SnapshotMeta, SnapshotPart,
@@ -20,9 +21,11 @@ use quorate_core::{ClusterId, LogId, NodeId, Vote, probe};
 use super::cert_binding::PeerIdentity;
 use super::config::{TransportConfig, ms};
 use super::connection::{Outbox, write_frames};
-use super::handshake::{LocalIdentity, SharedIdentity, clusters_differ, read_handshake, small_frame};
+use super::frames::{read_handshake, small_frame};
+use super::handshake::{LocalIdentity, NO_SECRET, SharedIdentity, clusters_differ};
 use super::handshake_limit::{HandshakeLimit, RejectionLog};
 use super::known_peers::PresenceGuard;
+use super::proof::Transcript;
 use super::queue::{BoundedQueue, Latch, PushError, detach};
 use crate::platform::net::{Listener, Net, PeerCredential, ReadHalf, WriteHalf};
 use crate::platform::{DynListener, DynNet, DynPlatform, DynRead, DynWrite, Moment, Runtime};
@@ -153,6 +156,13 @@ impl PeerServer {
         }
     }
 
+    /// Closes the connections of nodes that have proven nothing.
+    pub(crate) fn disconnect_strangers(&self) {
+        for connection in lock(&self.shared.connections).open.values().filter(|it| !it.peer.has_credential) {
+            connection.close();
+        }
+    }
+
     /// Stops listening and closes all connections. The tasks end.
     pub(crate) fn shutdown(&self) {
         self.shared.closed.set();
@@ -214,20 +224,15 @@ impl<S: PeerService> Acceptor<S> {
             let rejections = rejections.clone();
             detach(async move {
                 let mut closed = this.shared.closed.subscribe();
-                let handshake = async {
-                    let (read, write) = net.secure_inbound(read, write).await?;
-                    this.handshake(read, write).await
-                };
-                let handshake = Runtime::timeout(ms(this.config.handshake_ms), handshake);
+                let handshake = this.handshake(&net, read, write);
                 let admitted = match Runtime::select3(&mut closed, permit.evicted(), handshake).await {
                     Select3::First(_) => return,
                     Select3::Second(()) => return rejections.log(&from, "too many handshakes are in flight"),
-                    Select3::Third(Ok(Ok(admitted))) => admitted,
-                    Select3::Third(Ok(Err(e))) if e.kind() == io::ErrorKind::PermissionDenied => {
+                    Select3::Third(Ok(admitted)) => admitted,
+                    Select3::Third(Err(e)) if e.kind() == io::ErrorKind::PermissionDenied => {
                         return rejections.log(&from, &e.to_string());
                     }
-                    Select3::Third(Ok(Err(e))) => return tracing::debug!(from, error = %e, "handshake failed"),
-                    Select3::Third(Err(_)) => return tracing::debug!(from, "no handshake in time"),
+                    Select3::Third(Err(e)) => return tracing::debug!(from, error = %e, "handshake failed"),
                 };
                 drop(permit);
                 this.serve(admitted, from).await;
@@ -235,38 +240,66 @@ impl<S: PeerService> Acceptor<S> {
         }
     }
 
-    /// Fails with [`PermissionDenied`](io::ErrorKind::PermissionDenied) if the certificate is not the peer's.
-    async fn handshake(&self, mut read: DynRead, mut write: DynWrite) -> io::Result<Admitted> {
+    /// Fails with [`PermissionDenied`](io::ErrorKind::PermissionDenied) if the peer is not who it claims to be.
+    async fn handshake(&self, net: &DynNet, read: DynRead, write: DynWrite) -> io::Result<Admitted> {
         let mut buf = BytesMut::new();
-        let frame = read_handshake(&mut read, &mut buf).await?;
+        let greeting = async {
+            let (mut read, write) = net.secure_inbound(read, write).await?;
+            let frame = read_handshake(&mut read, &mut buf).await?;
+            Ok((read, write, frame))
+        };
+        let (mut read, mut write, frame) = self.in_time(greeting).await?;
         if frame.kind != FrameKind::Hello {
             return Err(io::Error::other("not a handshake"));
         }
         let wanted = DialTarget::decode(frame.payload.clone()).map_err(io::Error::other)?;
-        let hello = Hello::decode(frame.payload).map_err(io::Error::other)?;
+        let nonce = ProofField::of_payload(frame.payload.clone()).map_err(io::Error::other)?;
+        let hello = Hello::decode(frame.payload.clone()).map_err(io::Error::other)?;
+        let keys = self.shared.identity.keys().of_dialler(hello.cluster_id);
+        let mut proof = None;
+        if !nonce.is_empty() && !keys.is_empty() {
+            let challenge = Transcript::challenge(frame.payload, &keys, (&mut read, &mut write), &mut buf);
+            proof = self.in_time(challenge).await?;
+        }
         let Hello { cluster_id, node_id, process, .. } = hello;
-        let peer = PeerIdentity { node_id, cluster_id, process, name: hello.name.clone() };
+        let has_credential = proof.is_some() || read.credential().is_some();
+        let peer = PeerIdentity { node_id, cluster_id, process, name: hello.name.clone(), has_credential };
         // This comes first, because `check_hello` updates what this node knows about the peer.
         if let Err(why) = self.shared.identity.check_binding(&peer, read.credential().as_deref()) {
             let error = HandshakeError::new(RejectCode::Other, &why);
-            write.write(small_frame(FrameKind::Refused, 0, 0, error.encode())).await?;
+            self.in_time(write.write(small_frame(FrameKind::Refused, 0, 0, error.encode()))).await?;
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
         }
-        let (version, presence) = match self.check_hello(&hello, wanted.as_ref()) {
+        let (version, presence) = match self.check_hello(&hello, wanted.as_ref(), has_credential) {
             Ok(checked) => checked,
             Err(error) => {
-                write.write(small_frame(FrameKind::Refused, 0, 0, error.encode())).await?;
-                return Err(io::Error::other(format!("node {} ({}): {error}", hello.node_id, hello.name)));
+                self.in_time(write.write(small_frame(FrameKind::Refused, 0, 0, error.encode()))).await?;
+                // The other rejections have codes of their own, and are part of normal operation.
+                let is_denied = error.code == RejectCode::Other;
+                let kind = if is_denied { io::ErrorKind::PermissionDenied } else { io::ErrorKind::Other };
+                return Err(io::Error::new(kind, format!("node {} ({:?}): {error}", hello.node_id, hello.name)));
             }
         };
         let LocalIdentity { cluster_id, node_id, process, name, .. } = self.shared.identity.get();
-        let welcome = Welcome { version, cluster_id, node_id, process, name };
-        write.write(small_frame(FrameKind::Welcome, 0, 0, welcome.encode())).await?;
+        let mut welcome = Welcome { version, cluster_id, node_id, process, name }.encode();
+        welcome.extend(proof.map(ProofField::to_suffix));
+        self.in_time(write.write(small_frame(FrameKind::Welcome, 0, 0, welcome))).await?;
         Ok(Admitted { read, write, buf, peer, presence })
     }
 
+    /// One step of a handshake. Each has its own timeout, so that a distant peer has time for all round trips.
+    async fn in_time<T: Send>(&self, step: impl Future<Output = io::Result<T>> + Send) -> io::Result<T> {
+        let result = Runtime::timeout(ms(self.config.handshake_ms), step).await;
+        result.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+    }
+
     /// Negotiates the protocol version and registers the sender among the known peers.
-    fn check_hello(&self, hello: &Hello, wanted: Option<&DialTarget>) -> Result<(u32, PresenceGuard), HandshakeError> {
+    fn check_hello(
+        &self,
+        hello: &Hello,
+        wanted: Option<&DialTarget>,
+        has_credential: bool,
+    ) -> Result<(u32, PresenceGuard), HandshakeError> {
         let version = hello.version()?;
         let local = self.shared.identity.get();
         let expects_other = hello.expect.map_or(wanted.is_some(), |id| id != local.node_id);
@@ -291,11 +324,19 @@ impl<S: PeerService> Acceptor<S> {
             return Err(HandshakeError::new(RejectCode::OtherCluster, text));
         }
         admitted?;
-        let presence = self.shared.identity.known().admit(hello.node_id, &hello.process).inspect_err(|error| {
+        let keys = self.shared.identity.keys();
+        // The two clusters differ only if one is none. A node has the secret just before it is admitted.
+        let is_trusted = has_credential || !(keys.is_enforced(local.cluster_id) || keys.is_enforced(hello.cluster_id));
+        let presence = self.shared.identity.known().admit(hello.node_id, &hello.process, is_trusted);
+        let presence = presence.inspect_err(|error| {
             if error.code == RejectCode::Busy {
                 self.service.on_duplicate(hello);
             }
         })?;
+        // This comes last, so that a disk from before the secret learns that it was rolled back.
+        if !is_trusted && hello.cluster_id != ClusterId::NONE {
+            return Err(HandshakeError::new(RejectCode::Other, format!("the dialling node {NO_SECRET}")));
+        }
         Ok((version, presence))
     }
 

@@ -74,7 +74,8 @@ fn a_node_with_another_address_or_without_the_token_replaces_nobody() {
             "{error}"
         );
         let tokenless = Node::start(joining(&addrs[2], quorate_core::bootstrap::DEFAULT_TOKEN), Pairs).await.unwrap();
-        until("it is told why", async || tokenless.health().ready.is_err_and(|why| why.contains("token"))).await;
+        let error = tokenless.stopped().await.unwrap_err();
+        assert!(error.to_string().contains("initial cluster token"), "{error}");
         assert_eq!((voters(&nodes[0]), nodes[0].membership().members.len()), (before, 3));
         for node in nodes.iter().chain([&elsewhere, &tokenless]) {
             let _ = node.stop().await;

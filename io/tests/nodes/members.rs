@@ -32,10 +32,13 @@ impl StateMachine for Keys {
     }
 }
 
+const TOKEN: &str = "members";
+
 fn durable(dir: &TempDir, name: &str, addr: &str) -> NodeConfig {
     let mut config = NodeConfig::durable(name, dir.path().join(name)).listen(addr);
     config.reserve_bytes = 32 << 20;
     config.store.cache_bytes = 1 << 20;
+    TOKEN.clone_into(&mut config.initial_cluster.token);
     config
 }
 
@@ -45,7 +48,7 @@ fn joining(dir: &TempDir, name: &str, addr: &str, join: &[&String]) -> NodeConfi
 
 fn list(names: &[&str], addrs: &[String]) -> InitialCluster {
     let members = names.iter().zip(addrs).map(|(name, addr)| ((*name).to_owned(), vec![addr.clone()])).collect();
-    InitialCluster { token: "members".to_owned(), members }
+    InitialCluster { token: TOKEN.to_owned(), members }
 }
 
 async fn start(config: NodeConfig) -> TestNode {

@@ -229,4 +229,8 @@ impl StateMachine for Recorder {
     fn archive_revisions(&self) -> Option<&'static dyn quorate_core::Revisions> {
         Kv.archive_revisions()
     }
+
+    fn join_check(&self) -> Option<quorate_core::JoinCheck> {
+        Kv.join_check()
+    }
 }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use e2e::http::{self, Response};
-use e2e::{Cluster, DEADLINE, Signal, eventually};
+use e2e::{Cluster, DEADLINE, Node, Signal, cli_ok, eventually, run_cli, start_node};
 use serde_json::{Value, json};
 
 const FIRST: &str = "the first password";
@@ -224,6 +224,31 @@ fn node_that_missed_auth_enable_leaks_no_peer_data_to_anonymous_clients() {
     });
     let entries = send(&cluster, 2, "", "GET /cluster/clients", "");
     assert!(entries.status == 401 || entries.json()["missing"] == json!(["n1", "n2"]), "{}", entries.text());
+}
+
+#[test]
+fn node_without_a_credential_joins_a_cluster_with_users_only_when_root_adds_it() {
+    let mut cluster = Cluster::started("uninvited", 1);
+    cluster.put(0, "key", "1");
+    let password = file(&cluster, "password");
+    fs::write(&password, FIRST).expect("it can be written");
+    cli_ok(&cluster.nodes[0], &format!("auth enable --new-password-file {}", password.display()));
+
+    let mut guest = Node::new("guest", cluster.directory());
+    start_node(&mut guest, &["--join", &format!("127.0.0.1:{}", cluster.nodes[0].peer_port)]);
+    let command = format!("member add guest 127.0.0.1:{}", guest.peer_port);
+    eventually("the node is told how to join", DEADLINE, || {
+        let log = guest.process().log();
+        assert!(!log.contains("was admitted"), "{log}");
+        if log.contains(&command) { Ok(()) } else { Err(log) }
+    });
+    assert!(!guest.data_dir.join("secret").exists());
+    assert_eq!(run_cli(&cluster.nodes[0], &command).0, run_cli(&cluster.nodes[0], "get key").0, "only root may add it");
+
+    cli_ok(&cluster.nodes[0], &format!("{command} --user root --password-file {}", password.display()));
+    guest.wait_ready();
+    cluster.nodes.push(guest);
+    assert_eq!(send(&cluster, 1, &basic(FIRST), "GET /kv/key", "").text(), "1");
 }
 
 #[test]

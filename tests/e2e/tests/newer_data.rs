@@ -15,7 +15,7 @@ const MESSAGE: &str = "written by a newer version: format 2, this binary support
 /// A file of the data directory, and a function that converts it to the next format version.
 type FileCase = (&'static str, fn(&mut Vec<u8>));
 
-const CASES: [FileCase; 8] = [
+const CASES: [FileCase; 9] = [
     ("log-", |file| bump_version(file, 0, 8, 48)),
     ("log-", |file| {
         let facts = scan_segment(newest_segment(file), &Bytes::copy_from_slice(file), None);
@@ -26,6 +26,7 @@ const CASES: [FileCase; 8] = [
     ("bootstrap", newer_record),
     ("admission", newer_record),
     ("promise", newer_record),
+    ("secret", newer_record),
     ("store/CURRENT", |file| bump_version(file, 0, 4, 16)),
     ("store/store-", |file| {
         for copy in [0, 8192] {

@@ -11,7 +11,7 @@ mod apply;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{Context, Layout, RevisionSkip, Revisions, StateMachine, StateMut, StateRef};
+use quorate_core::{Context, JoinCheck, Layout, RevisionSkip, Revisions, StateMachine, StateMut, StateRef};
 
 use crate::command::legacy;
 use crate::lease::expiry;
@@ -65,6 +65,10 @@ impl StateMachine for Kv {
 
     fn archive_revisions(&self) -> Option<&'static dyn Revisions> {
         Some(&Kv)
+    }
+
+    fn join_check(&self) -> Option<JoinCheck> {
+        Some(|state| auth::AuthStatus::read(state).is_required)
     }
 
     fn next_deadline(&self, context: &Context, state: &dyn StateRef) -> Option<Duration> {

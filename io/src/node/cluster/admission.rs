@@ -14,6 +14,7 @@ use quorate_core::admission::{Admission, FILE_NAME};
 use quorate_core::bootstrap::{
     BootstrapError, BootstrapRecord, PROMISE_FILE_NAME, Promise, RESTORED_FILE_NAME, RestoredCopy,
 };
+use quorate_core::cluster_secret::{self, SecretRecord};
 use quorate_core::log::format::LogIdentity;
 use quorate_core::membership::LOST_NAMESAKE;
 use quorate_core::wire::{MemberAction, MemberDone, MemberErrorKind, Reason, Request, Response, WriteError};
@@ -46,6 +47,8 @@ pub(crate) struct ClusterRecords {
     pub(crate) admission: Option<Admission>,
     /// Present from the restore of a backup on every initial member until the node has the cluster's state.
     pub(crate) restored: Option<RestoredCopy>,
+    /// Present once a leader has offered the node a secret.
+    pub(crate) secret: Option<SecretRecord>,
 }
 
 impl ClusterRecords {
@@ -53,7 +56,8 @@ impl ClusterRecords {
     pub(crate) async fn read(jobs: &Jobs, dir: &Path, names: &[String], reserve: &Reserve) -> Result<Self, StartError> {
         let bootstrap = read_bootstrap(jobs, dir, reserve).await?;
         let admission = read_record(jobs, dir.join(FILE_NAME), reserve, Admission::from_file).await?;
-        let mut records = Self { bootstrap, promise: None, admission, restored: None };
+        let secret = read_record(jobs, dir.join(cluster_secret::FILE_NAME), reserve, SecretRecord::from_file).await?;
+        let mut records = Self { bootstrap, promise: None, admission, restored: None, secret };
         if names.iter().any(|name| name == RESTORED_FILE_NAME) {
             let path = dir.join(RESTORED_FILE_NAME);
             records.restored = read_record(jobs, path, reserve, RestoredCopy::from_file).await?;
@@ -187,6 +191,12 @@ impl ClusterFormation {
                 let admission = Admission { cluster, node: this.ctx.node_id(), at };
                 if let Err(error) = this.ctx.persist(FILE_NAME, admission.to_file()).await {
                     return this.life.fail(error);
+                }
+                // While this node had no secret, anyone could connect as a member.
+                if this.ctx.identity.keys().secret(cluster).is_some()
+                    && let Some(server) = &*lock(&this.ctx.server)
+                {
+                    server.disconnect_strangers();
                 }
                 this.ctx.identity.update_membership(Some(at));
                 this.ctx.identity.set_cluster(cluster);

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message;
 use quorate_core::bootstrap::{
-    Announcement, Bootstrap, BootstrapError, BootstrapRecord, Decision, DigestAt, FILE_NAME, FORMER_FILE_NAME,
-    LeaderAnnouncement, MemberAnnouncement, PROMISE_FILE_NAME, RecordFileError,
+    Announcement, Bootstrap, BootstrapError, BootstrapRecord, DEFAULT_TOKEN, Decision, DigestAt, FILE_NAME,
+    FORMER_FILE_NAME, LeaderAnnouncement, MemberAnnouncement, PROMISE_FILE_NAME, RecordFileError,
 };
 use quorate_core::disk::Disk;
 use quorate_core::wire::RejectCode;
@@ -98,13 +98,25 @@ impl ClusterFormation {
             }
             self.ctx.identity.known().record_promise(from.node_id, announced.promises());
         }
-        self.own_announcement()
+        // With the digests of the state, a stranger could test guesses of a value.
+        if from.cluster_id == ClusterId::NONE { self.announce(Vec::new()) } else { self.own_announcement() }
+    }
+
+    /// A member that was added without an initial cluster token takes that of a peer, so that it can check joiners.
+    pub(crate) fn learn_token(&self, of_member: String) {
+        let mut announcement = lock(&self.announcement);
+        if announcement.record.is_none() && announcement.token == DEFAULT_TOKEN && !of_member.is_empty() {
+            announcement.token = of_member;
+        }
     }
 
     /// This node's encoded announcement, the payload of pings and their responses.
     pub(crate) fn own_announcement(&self) -> Bytes {
         let digests = self.ctx.store.digests().into_iter();
-        let digests = digests.map(|(index, digest)| DigestAt { index, digest: digest.to_number() }).collect();
+        self.announce(digests.map(|(index, digest)| DigestAt { index, digest: digest.to_number() }).collect())
+    }
+
+    fn announce(&self, digests: Vec<DigestAt>) -> Bytes {
         let disk_full = self.space.disk_full();
         let misses_leader = self.tracker.is_leader_unreachable();
         let announcement = Announcement { disk_full, misses_leader, digests, ..lock(&self.announcement).clone() };

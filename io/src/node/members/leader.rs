@@ -121,6 +121,10 @@ impl MemberChanges {
                 ChangeDecision::Refuse(error) => return Err(error.into()),
                 // `at` is present, because the membership has members.
                 ChangeDecision::Done => {
+                    // The node's disk may be from before it got the secret.
+                    if let Some((id, member)) = added.as_ref().filter(|_| !is_outdated) {
+                        self.give_secret(*id, member, time_left(deadline)).await?;
+                    }
                     return Ok(AttemptResult::Done(MemberDone { cluster, node, at: seen.at.unwrap_or_default() }));
                 }
                 // A retried join must not undo a removal: the node stops when it learns of the removal.
@@ -139,6 +143,9 @@ impl MemberChanges {
                 self.check_replacement(joiner, old).await?;
             }
             let finishes = matches!(proposal, Some(Proposal::Finish));
+            if let Some((id, member)) = added.as_ref().filter(|_| proposal.is_some() && !finishes) {
+                self.give_secret(*id, member, time_left(deadline)).await?;
+            }
             let proposed = match proposal {
                 Some(proposal) => self.propose_members(&proposal, seen.at, time_left(deadline)).await,
                 None => ConfChangeResult::Outdated,
@@ -177,15 +184,15 @@ impl MemberChanges {
         Err(rejected(Unreachable, text))
     }
 
-    /// Rejects a node that was started with a different initial cluster token, however it asks to join.
+    /// Rejects a node that was not started with this cluster's initial cluster token.
     fn check_token(&self, announcement: &Announcement) -> ChangeResult<()> {
         let (own, is_initial_member) = {
             let announcement = lock(&self.cluster.announcement);
             (announcement.token.clone(), announcement.record.is_some())
         };
-        // A member that was admitted without a token does not know its cluster's token.
+        // A member that was added without a token knows its cluster's token only once a peer has announced it.
         let knows = is_initial_member || own != DEFAULT_TOKEN;
-        if announcement.token == own || announcement.token == DEFAULT_TOKEN || !knows {
+        if announcement.token == own || !knows {
             return Ok(());
         }
         let text = format!(
@@ -301,7 +308,10 @@ impl MemberChanges {
                  (join, or an initial state of existing)"
             ));
         }
-        self.check_token(&announcement)?;
+        // As in etcd, a node that an operator adds needs no token.
+        if announcement.token != DEFAULT_TOKEN {
+            self.check_token(&announcement)?;
+        }
         Ok((id, Member { peer_addrs: peer_addrs.to_vec(), stays_learner, ..announced_member(announcement) }))
     }
 

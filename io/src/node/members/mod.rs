@@ -4,7 +4,9 @@
 mod forward;
 mod leader;
 mod replacement;
+mod secret;
 mod self_update;
+mod strangers;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -141,6 +143,12 @@ impl<P: Platform> Node<P> {
         self.inner.members.change(MemberAction::Add { name, peer_addrs, stays_learner }).await
     }
 
+    /// Whether peers must prove the cluster's secret. They must once all members support it and have received it.
+    #[doc(hidden)]
+    pub fn has_enforced_secret(&self) -> bool {
+        self.inner.members.has_enforced_secret()
+    }
+
     /// The id and name of the node that waits at these addresses to be [added](Self::add_member). Changes nothing.
     ///
     /// ```
@@ -222,6 +230,8 @@ pub(crate) struct MemberChanges {
     pub(super) writes: Arc<WritePath>,
     pub(super) peers: Arc<PeerProber>,
     pub(super) replacements: Mutex<ReplacementBackoff>,
+    /// Held from a decision about the cluster's secret until its file is written.
+    pub(super) secret_file: futures_util::lock::Mutex<()>,
 }
 
 impl MemberChanges {
@@ -264,8 +274,12 @@ impl MemberChanges {
                 );
                 AttemptResult::Failed(rejected(MemberErrorKind::Conflict, text))
             }
-            MemberAction::Join { id, .. } if from.cluster_id == ClusterId::NONE && from.node_id == id => {
-                self.submit_change(request.action).await.map_or_else(AttemptResult::Failed, AttemptResult::Done)
+            MemberAction::Join { id, ref member, .. } if from.cluster_id == ClusterId::NONE && from.node_id == id => {
+                let joined = async {
+                    self.check_stranger(from, member).await?;
+                    self.submit_change(request.action.clone()).await
+                };
+                joined.await.map_or_else(AttemptResult::Failed, AttemptResult::Done)
             }
             _ if from.cluster_id != cluster => return not_ready("not members of the same cluster"),
             // A member's record determines which certificates may act as that member.

@@ -20,7 +20,7 @@ impl MemberChanges {
     /// The node retries after each of these rejections.
     pub(super) async fn check_replacement(&self, joiner: &Announcement, old: &Member) -> ChangeResult<()> {
         let name = &joiner.name;
-        // Unlike any other node, it is not admitted with the default token.
+        // Unlike any other node, it is not admitted by a leader that does not know the cluster's token.
         if joiner.token != lock(&self.cluster.announcement).token {
             let text =
                 format!("to replace its lost member, {name:?} needs the same initial cluster token as the leader");

@@ -148,6 +148,7 @@ impl PeerProber {
             }
         };
         let differed = peer.diverged_at.is_some();
+        let mut token = None;
         peer.reachable = response.is_ok();
         peer.leader_unreachable = false;
         peer.handshake_error = response.as_ref().err().and_then(CallError::handshake_error).cloned();
@@ -159,6 +160,7 @@ impl PeerProber {
             peer.disk_full = announcement.disk_full;
             peer.leader_unreachable = announcement.misses_leader;
             peer.api_addrs = announcement.api_addrs;
+            token = Some(announcement.token);
             let of_leader = LeaderAnnouncement::decode(bytes.clone()).unwrap_or_default();
             peer.too_slow = of_leader.too_slow.into_iter().map(NodeId).collect();
             let of_member = MemberAnnouncement::decode(bytes.clone()).unwrap_or_default();
@@ -177,6 +179,9 @@ impl PeerProber {
         // Every write takes this lock, and logging may block.
         drop(peers);
         event.log();
+        if let Some(token) = token {
+            self.cluster.learn_token(token);
+        }
         if has_diverged {
             tracing::error!(
                 "the state of this node differs from that of {}: their state machines got different results from the \

@@ -100,7 +100,8 @@ async fn persist(dir: &Path, opened: &mut OpenedStorage, record: BootstrapRecord
         admitted.map_or(Ok(()), |path| disk.remove(&path))
     });
     persisted.await?;
-    opened.records = ClusterRecords { bootstrap: Some(record), ..ClusterRecords::default() };
+    let secret = opened.records.secret.take();
+    opened.records = ClusterRecords { bootstrap: Some(record), secret, ..ClusterRecords::default() };
     Ok(())
 }
 

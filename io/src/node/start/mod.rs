@@ -37,7 +37,7 @@ use crate::raft::network::NetworkFactory;
 use crate::raft::state_machine::StateMachineStore;
 use crate::store::StoreError;
 use crate::sync::lock;
-use crate::transport::{LocalIdentity, PeerClient, PeerServer, SharedIdentity};
+use crate::transport::{LocalIdentity, PeerClient, PeerKeys, PeerServer, SharedIdentity};
 use directory::{DirHandles, OpenedStorage};
 use open::{open_dir, open_memory};
 
@@ -263,13 +263,15 @@ async fn assemble(
     let quiet = opened.has_history.then(|| config.timing.quiet_after_restart());
     let raft_config =
         raft_config(opened.identity.node_id, &config.timing, &config.compaction).map_err(StartError::Config)?;
-    let identity = SharedIdentity::new(LocalIdentity {
+    let local = LocalIdentity {
         cluster_id: opened.records.cluster(),
         node_id: opened.identity.node_id,
         process: opened.process,
         name: config.name.clone(),
         membership: opened.records.admission.map(|admission| admission.at),
-    });
+    };
+    let keys = PeerKeys::new(config.peer_token.clone(), opened.records.secret.clone());
+    let identity = SharedIdentity::with_keys(local, keys);
     let peers = PeerClient::new(platform.clone(), identity.clone(), config.transport.clone());
     let heartbeat = Duration::from_millis(config.timing.heartbeat_ms());
     let network = NetworkFactory::new(peers.clone(), &opened.store, heartbeat);

@@ -48,7 +48,9 @@ use crate::raft::state_machine::{BackgroundJob, BackgroundKind};
 use crate::snapshot::transfer::{SendGuard, TransferProgress};
 use crate::snapshot::{EncodedPart, ReceivedSnapshot, SnapshotParts, SnapshotReceiver};
 use crate::store::{GenerationBuilder, StoreError, directory};
-use crate::transport::{CallError, LocalIdentity, PeerClient, PeerIdentity, PeerTarget, PullStream, SharedIdentity};
+use crate::transport::{
+    CallError, LocalIdentity, PeerClient, PeerIdentity, PeerKeys, PeerTarget, PullStream, SharedIdentity,
+};
 use crate::tuning::node::REBUILD;
 
 /// The interval between rounds of requests to all peers.
@@ -122,14 +124,15 @@ impl Recovery<'_> {
 
     /// A client with this node's identity, for a process that takes no part in consensus.
     pub(super) fn peer_client(&self, log: &LogSummary) -> PeerClient {
-        let identity = SharedIdentity::new(LocalIdentity {
+        let local = LocalIdentity {
             cluster_id: self.records.cluster(),
             node_id: log.identity.node_id,
             // This start's boot epoch becomes durable only when the log is opened.
             process: Process { boot_epoch: log.boot_epoch, ..Process::default() },
             name: self.config.name.clone(),
             membership: self.records.admission.map(|admission| admission.at),
-        });
+        };
+        let identity = SharedIdentity::with_keys(local, PeerKeys::new(None, self.records.secret.clone()));
         PeerClient::new(self.platform.clone(), identity, self.config.transport.clone())
     }
 

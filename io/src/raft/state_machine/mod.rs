@@ -27,7 +27,7 @@ use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft_rt::OptionalSend;
 use quorate_core::snapshot::Manifest;
 use quorate_core::wire::CorruptValue;
-use quorate_core::{Digest, FEATURE_LEVEL, LogId, StateMachine};
+use quorate_core::{Digest, FEATURE_LEVEL, JoinCheck, LogId, StateMachine};
 
 use super::log_store::LogStore;
 use super::types::{Types, log_id_from, log_id_to, raft, stored_membership_from, stored_membership_to};
@@ -202,6 +202,11 @@ impl StateMachineStore {
     /// The newest state machine version that this binary supports.
     pub(crate) fn machine_version(&self) -> u32 {
         self.inner.machine.version()
+    }
+
+    /// See [`StateMachine::join_check`].
+    pub(crate) fn join_check(&self) -> Option<JoinCheck> {
+        self.inner.machine.join_check()
     }
 
     /// The [`FEATURE_LEVEL`] that all members support.

@@ -39,9 +39,9 @@ pub(super) async fn dial(token: &PeerToken, socket: &mut PeerSocket) -> io::Resu
     let own = nonce()?;
     send(socket, &own).await?;
     let other = receive_response(socket).await?;
-    send(socket, &mac(token, DIALLING, &own, &other).finalize().into_bytes()).await?;
+    send(socket, &mac(token.secret(), DIALLING, &own, &other).finalize().into_bytes()).await?;
     let proof = receive_response(socket).await?;
-    mac(token, ACCEPTING, &own, &other).verify_slice(&proof).map_err(|_| denied(TOKEN_MISMATCH))
+    mac(token.secret(), ACCEPTING, &own, &other).verify_slice(&proof).map_err(|_| denied(TOKEN_MISMATCH))
 }
 
 pub(super) async fn accept(token: &PeerToken, socket: &mut PeerSocket) -> io::Result<()> {
@@ -49,14 +49,15 @@ pub(super) async fn accept(token: &PeerToken, socket: &mut PeerSocket) -> io::Re
     let other = receive(socket).await?;
     send(socket, &own).await?;
     let proof = receive(socket).await?;
-    if mac(token, DIALLING, &other, &own).verify_slice(&proof).is_err() {
+    let is_proven = |key: &&[u8]| mac(key, DIALLING, &other, &own).verify_slice(&proof).is_ok();
+    let Some(key) = token.accepted().find(is_proven) else {
         return Err(reject(socket, TOKEN_MISMATCH).await);
-    }
-    send(socket, &mac(token, ACCEPTING, &other, &own).finalize().into_bytes()).await
+    };
+    send(socket, &mac(key, ACCEPTING, &other, &own).finalize().into_bytes()).await
 }
 
-fn mac(token: &PeerToken, side: &[u8], dialling: &ChallengeBytes, accepting: &ChallengeBytes) -> Hmac<Sha256> {
-    let mac = Hmac::<Sha256>::new_from_slice(token.secret()).expect("HMAC takes a key of any length");
+fn mac(key: &[u8], side: &[u8], dialling: &ChallengeBytes, accepting: &ChallengeBytes) -> Hmac<Sha256> {
+    let mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes a key of any length");
     mac.chain_update(side).chain_update(dialling).chain_update(accepting)
 }
 
@@ -113,7 +114,7 @@ mod tests {
     #[test]
     fn proof_is_the_documented_hmac() {
         let token = PeerToken::new("0123456789abcdef").expect("it is long enough");
-        let proof = mac(&token, DIALLING, &[1; 32], &[2; 32]).finalize().into_bytes();
+        let proof = mac(token.secret(), DIALLING, &[1; 32], &[2; 32]).finalize().into_bytes();
         let hex: String = proof.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, "abc2f3c6dc0b1636b01a2443355d68a3f3f8510f8cabfa095b8c87a252ddc7ea");
     }

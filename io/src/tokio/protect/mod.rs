@@ -48,12 +48,12 @@ impl Protection {
         self.tls.is_some() || self.token.is_some()
     }
 
-    /// Why unauthenticated peers are admitted, if they are.
+    /// Why a node without a credential can join, if it can. With a token, it cannot in any mode.
     pub(super) fn insecure_reason(&self) -> Option<String> {
         if !self.is_enabled() {
             return Some("without TLS and without a peer token: set one of them".to_owned());
         }
-        let is_open = !self.requires_tls() && !self.requires_token();
+        let is_open = !self.requires_tls() && self.token.is_none();
         is_open.then(|| {
             format!("in the mode {}, which also accepts unprotected connections: switch to require", self.mode)
         })

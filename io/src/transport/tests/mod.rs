@@ -24,7 +24,7 @@ use quorate_core::{ClusterId, LogId, NodeId, Vote};
 use tokio::sync::watch;
 
 use self::memory::MemoryNet;
-use super::handshake::{read_handshake, small_frame};
+use super::frames::{read_handshake, small_frame};
 use super::*;
 use crate::platform::Runtime;
 use crate::platform::net::{Listener, Net, ReadHalf, WriteHalf};

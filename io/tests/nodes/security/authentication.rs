@@ -79,7 +79,8 @@ fn host_certificates_work_for_bootstrap_join_and_snapshot() {
             node.read(Consistency::Linearizable).await.unwrap();
             snapshot_and_purge(node, true).await;
         }
-        let joiner = NodeConfig::in_memory("n2").listen(&addrs[2]).join([&addrs[0]]).peer_tls(files(2));
+        let mut joiner = NodeConfig::in_memory("n2").listen(&addrs[2]).join([&addrs[0]]).peer_tls(files(2));
+        "test".clone_into(&mut joiner.initial_cluster.token);
         nodes.extend(cluster([joiner]).await);
         assert_eq!(
             nodes[2].read(Consistency::Linearizable).await.unwrap().get(&value[..4]).unwrap(),
@@ -238,7 +239,7 @@ fn unauthenticated_listener_beyond_loopback_warns_once() {
             (NodeConfig::in_memory("n1"), 0),
             (open().peer_token(token(0)), 0),
             (open(), 1),
-            (open().peer_token(token(0)).peer_mode(PeerMode::Prefer), 2),
+            (open().peer_token(token(0)).peer_mode(PeerMode::Prefer), 1),
         ] {
             start(config).await.stop().await.unwrap();
             assert_eq!(logged::in_this_test("ANYONE WHO REACHES").len(), lines);

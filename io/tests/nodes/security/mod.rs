@@ -7,6 +7,7 @@ mod files;
 mod mismatches;
 mod pki;
 mod restrictions;
+mod secret;
 
 use std::time::Duration;
 

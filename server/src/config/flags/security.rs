@@ -61,6 +61,10 @@ pub(crate) struct SecurityArgs {
     /// File with a shared secret of at least 16 bytes, the same on all nodes, which authenticates peers without TLS
     #[arg(long, env = "QUORATE_PEER_TOKEN_FILE", value_name = "FILE")]
     pub(crate) peer_token_file: Option<PathBuf>,
+
+    /// File with a second peer token, which is accepted while the token is rotated
+    #[arg(long, env = "QUORATE_PEER_EXTRA_TOKEN_FILE", value_name = "FILE")]
+    pub(crate) peer_extra_token_file: Option<PathBuf>,
 }
 
 impl SecurityArgs {
@@ -102,8 +106,14 @@ impl SecurityArgs {
             let files = peer_tls.as_mut();
             files.ok_or_else(|| needs("--peer-crl-file", "--peer-cert-file or --tls-dir"))?.crl = Some(crl);
         }
-        let peer_token = self.peer_token_file.map(PeerToken::from_file).transpose();
-        let peer_token = peer_token.map_err(|why| ConfigError::Usage(format!("--peer-token-file: {why}")))?;
+        let read_token = |flag: &str, file: Option<PathBuf>| {
+            file.map(PeerToken::from_file).transpose().map_err(|why| ConfigError::Usage(format!("{flag}: {why}")))
+        };
+        let mut peer_token = read_token("--peer-token-file", self.peer_token_file)?;
+        if let Some(extra) = read_token("--peer-extra-token-file", self.peer_extra_token_file)? {
+            let own = peer_token.ok_or_else(|| needs("--peer-extra-token-file", "--peer-token-file"))?;
+            peer_token = Some(own.accepting(extra));
+        }
         if self.peer_tls.is_some() && peer_tls.is_none() && peer_token.is_none() {
             return Err(needs("--peer-tls", "--peer-cert-file, --tls-dir or --peer-token-file"));
         }

@@ -92,6 +92,8 @@ impl Bound {
     pub fn start(&mut self) -> BoxFuture<'_, Result<(Store, Node), StartError>> {
         Box::pin(async move {
             let machine = Arc::new(CountingKv::default());
+            // Otherwise a stranger could join before authentication is enabled.
+            self.settings.node.requires_credential = self.settings.root_password.is_some();
             let node = Node::start(self.settings.node.clone(), machine.clone()).await?;
             self.start_guard = None;
             log_archive(&node);

@@ -79,6 +79,10 @@ impl StateMachine for VersionedMachine {
     fn archive_revisions(&self) -> Option<&'static dyn quorate_core::Revisions> {
         self.machine.archive_revisions()
     }
+
+    fn join_check(&self) -> Option<quorate_core::JoinCheck> {
+        self.machine.join_check()
+    }
 }
 
 /// The state machine on the copy of a member's disk. It is not checked, but it may lead until it is rejected, and so be
@@ -114,6 +118,10 @@ impl StateMachine for CopiedMachine {
 
     fn archive_revisions(&self) -> Option<&'static dyn quorate_core::Revisions> {
         self.machine.archive_revisions()
+    }
+
+    fn join_check(&self) -> Option<quorate_core::JoinCheck> {
+        self.machine.join_check()
     }
 }
 
@@ -235,6 +243,10 @@ impl StateMachine for ObservedMachine {
 
     fn archive_revisions(&self) -> Option<&'static dyn quorate_core::Revisions> {
         self.machine.archive_revisions()
+    }
+
+    fn join_check(&self) -> Option<quorate_core::JoinCheck> {
+        self.machine.join_check()
     }
 }
 

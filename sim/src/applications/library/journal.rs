@@ -90,6 +90,10 @@ impl StateMachine for JournalBesideStore {
     fn archive_revisions(&self) -> Option<&'static dyn quorate_core::Revisions> {
         Kv.archive_revisions()
     }
+
+    fn join_check(&self) -> Option<quorate_core::JoinCheck> {
+        Kv.join_check()
+    }
 }
 
 /// The journal as the state machine of a node.

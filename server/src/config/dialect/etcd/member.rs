@@ -68,7 +68,7 @@ fn data_dir(flags: &FlagValues) -> PathBuf {
     resolve_data_dir(flags.get("data-dir").map_or_else(default, PathBuf::from))
 }
 
-/// The cluster token, if set. etcd checks none when a node joins, and every cluster accepts Quorate's default.
+/// The cluster token, if set. etcd checks none when a node is added, and Quorate accepts its default then.
 pub(super) fn token(flags: &FlagValues, state: InitialState) -> Option<&str> {
     let token = flags.get("initial-cluster-token")?;
     Some(if token == "etcd-cluster" || state == InitialState::Existing { DEFAULT_TOKEN } else { token })

@@ -51,6 +51,10 @@ impl StateMachine for CountingKv {
     fn archive_revisions(&self) -> Option<&'static dyn quorate_core::Revisions> {
         self.kv.archive_revisions()
     }
+
+    fn join_check(&self) -> Option<quorate_core::JoinCheck> {
+        self.kv.join_check()
+    }
 }
 
 impl CountingKv {

@@ -75,6 +75,10 @@ impl StateMachine for CachingKv {
     fn archive_revisions(&self) -> Option<&'static dyn quorate_core::Revisions> {
         Kv.archive_revisions()
     }
+
+    fn join_check(&self) -> Option<quorate_core::JoinCheck> {
+        Kv.join_check()
+    }
 }
 
 #[cfg(test)]
