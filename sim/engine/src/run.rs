@@ -249,6 +249,9 @@ async fn execute<S: Subject>(
     let journal = ClientJournal::<S>::new(trace.clone(), monitor.in_flight());
     cluster.operator_api = operator::api_of(subject.clone(), plan.seed, journal.clone());
     cluster.program = subject.hosted_program();
+    if subject.may_have_users() {
+        cluster.set_peer_token();
+    }
     cluster.set_backup(subject.backup().as_ref());
     cluster.install(disks, |machines| subject.launcher(machines));
     let mut nemesis = Nemesis::new(&plan, &mut cluster);

@@ -260,6 +260,12 @@ pub trait Subject: Clone + Send + Sync + 'static {
         None
     }
 
+    /// Whether the run may enable authentication. Its nodes then get a peer token, without which they could not join.
+    #[doc(hidden)]
+    fn may_have_users(&self) -> bool {
+        self.machine().join_check().is_some()
+    }
+
     /// Creates the client API of a node.
     fn serve(&self, node: &Node<SimPlatform>) -> Self::Service;
 

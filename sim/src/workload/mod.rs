@@ -180,6 +180,10 @@ impl Subject for ServerSubject {
         Some(config)
     }
 
+    fn may_have_users(&self) -> bool {
+        self.0.features.has(Feature::Users)
+    }
+
     fn serve(&self, node: &Node<SimPlatform>) -> Server {
         let started = self.0.migration().and_then(|run| run.server(node));
         started.unwrap_or_else(|| Server::new(node.clone(), self.0.clone()))

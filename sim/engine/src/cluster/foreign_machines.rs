@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorate::{NodeConfig, Storage};
+use quorate::{NodeConfig, PeerToken, Storage};
 use quorate_core::bootstrap::InitialCluster;
 use quorate_core::{ClusterId, StateMachine};
 
@@ -76,6 +76,14 @@ impl ForeignProcess {
 }
 
 impl SimCluster {
+    /// Call it before the first start. The nodes prove the token when they ask to join.
+    pub(crate) fn set_peer_token(&mut self) {
+        let token = PeerToken::new("the simulated peer token").expect("it is long enough");
+        for member in &mut self.members {
+            member.config.peer_token = Some(token.clone());
+        }
+    }
+
     /// The host name of the next foreign machine, plus `ahead`.
     fn host(&self, ahead: usize) -> String {
         format!("x{}", self.foreign_machines.len() + 1 + ahead)
@@ -142,7 +150,12 @@ impl SimCluster {
     pub(crate) fn start_intruder(&mut self, settled: bool, same_token: bool) -> usize {
         let host = self.host(0);
         let mut config = self.settings(0, &host, &host);
-        config.initial_cluster = self.foreign_list(same_token);
+        // With the cluster token, only the lack of the peer token keeps an empty machine out.
+        let needs_peer_token = config.peer_token.take().is_some();
+        config.initial_cluster = self.foreign_list(same_token && (settled || needs_peer_token));
+        if !same_token {
+            config.peer_token.clone_from(&self.members[0].config.peer_token);
+        }
         config.initial_cluster.members.insert(host, config.peer_addrs.clone());
         let own_cluster = settled.then(|| config.clone().join::<String>([]));
         config.join = self.addrs().into_values().flatten().collect();

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_core::log::format::{BATCH_HEADER_BYTES, BLOCK_BYTES, parse_segment_name};
 use quorate_core::log::recovery::{SegmentFacts, scan_segment};
-use quorate_core::{admission, bootstrap, identity};
+use quorate_core::{admission, bootstrap, cluster_secret, identity};
 
 use super::{DATA_DIR, current_generation, generation_of};
 use crate::plan::Rot;
@@ -64,10 +64,10 @@ pub(super) fn corrupt_region(
     }
 }
 
-/// The identity, bootstrap and admission files, except any that a power loss would replace with an older one.
+/// The identity, bootstrap, admission and secret files, except any that a power loss would replace with an older one.
 pub(super) fn identity_files(drive: &Drive) -> Vec<FileRegion> {
-    let names =
-        [identity::FILE_NAME, bootstrap::FILE_NAME, admission::FILE_NAME].map(|name| Path::new(DATA_DIR).join(name));
+    let names = [identity::FILE_NAME, bootstrap::FILE_NAME, admission::FILE_NAME, cluster_secret::FILE_NAME]
+        .map(|name| Path::new(DATA_DIR).join(name));
     let region = |path: PathBuf| {
         let len = drive.content(&path)?.len() as u64;
         Some(FileRegion { path, start: 0, covered: len, len })

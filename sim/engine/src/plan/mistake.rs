@@ -62,12 +62,12 @@ pub enum Mistake {
         /// Whether their list has the token of this cluster.
         same_token: bool,
     },
-    /// A machine is configured to join this cluster by mistake: it has another token, or a cluster of its own. It
-    /// is switched off when the fault ends.
+    /// A machine is configured to join this cluster by mistake: it has another token, a cluster of its own, or
+    /// not the peer token. It is switched off when the fault ends.
     Join {
         /// Whether it has a cluster of its own.
         settled: bool,
-        /// Whether it has the token of this cluster.
+        /// Whether it has the token of this cluster, unless it could then join.
         same_token: bool,
     },
     /// An operator removes a member while another is down, which would lose the quorum. The request must be rejected.
@@ -200,7 +200,7 @@ fn draw_one(rng: &mut SplitMix, nodes: u32, heal_ms: u64, memory: bool) -> Drawn
         }
         _ => {
             let settled = rng.chance(500);
-            let same_token = settled && rng.chance(500);
+            let same_token = rng.chance(500);
             foreign(rng, &mut drawn, heal_ms, Mistake::Join { settled, same_token });
         }
     }

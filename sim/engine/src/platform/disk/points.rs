@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use quorate_core::{admission, bootstrap, identity, log};
+use quorate_core::{admission, bootstrap, cluster_secret, identity, log};
 use serde::{Deserialize, Serialize};
 
 /// The kind of a disk operation.
@@ -61,6 +61,7 @@ impl FileClass {
             "reserve" => Self::Reserve,
             identity::FILE_NAME => Self::Identity,
             bootstrap::FILE_NAME | bootstrap::PROMISE_FILE_NAME | admission::FILE_NAME => Self::Bootstrap,
+            cluster_secret::FILE_NAME => Self::Bootstrap,
             _ if log::format::parse_segment_name(name).is_some() => Self::Segment,
             _ if log::format::parse_spare_name(name).is_some() => Self::Segment,
             _ if name.starts_with("store-") || name.starts_with("values-") => Self::Store,

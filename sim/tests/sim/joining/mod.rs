@@ -1,6 +1,8 @@
 //! A fourth node joins with an id that `MemberAdd` has reserved, and the leader crashes meanwhile. The seed selects the
 //! stage, whether the node is a learner, and whether power is lost: 16 consecutive seeds cover every combination.
 
+mod strangers;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -81,13 +83,14 @@ struct Gateway {
 
 struct JoinFixture {
     seed: u64,
+    world: World,
     machines: Vec<Machine>,
     gateways: Vec<Gateway>,
 }
 
 impl JoinFixture {
-    /// Reserves an id, starts the node, and returns at the stage that the seed selects.
-    async fn start(seed: u64) -> (Self, Value) {
+    /// Starts the initial members.
+    async fn bootstrap(seed: u64) -> Self {
         let world = World::new(WorldConfig {
             seed,
             disk: Default::default(),
@@ -99,7 +102,12 @@ impl JoinFixture {
         for (index, machine) in machines.iter().enumerate().take(NEW) {
             gateways.push(boot(machine, index).await);
         }
-        let mut fixture = Self { seed, machines, gateways };
+        Self { seed, world, machines, gateways }
+    }
+
+    /// Reserves an id, starts the node, and returns at the stage that the seed selects.
+    async fn start(seed: u64) -> (Self, Value) {
+        let mut fixture = Self::bootstrap(seed).await;
         fixture.until_all_list(|members| members.len() == NEW).await;
         let add = json!({ "peerURLs": [format!("http://{}", addr(NEW))], "isLearner": is_learner(seed) });
         let id = fixture.send(0, "cluster/member/add", &add).await["member"]["ID"].take();
@@ -202,8 +210,12 @@ impl Drop for JoinFixture {
     }
 }
 
-/// Starts a node with the settings that `etcdctl member add` prints.
 async fn boot(machine: &Machine, index: usize) -> Gateway {
+    boot_with(machine, config(index)).await
+}
+
+/// The settings that `etcdctl member add` prints.
+fn config(index: usize) -> NodeConfig {
     let mut config = NodeConfig::durable(name(index), "/data").listen(addr(index)).advertise(addr(index));
     config.initial_cluster.members = (0..NEW).chain([index]).map(|index| (name(index), vec![addr(index)])).collect();
     config.initial_state = if index == NEW { InitialState::Existing } else { InitialState::New };
@@ -213,6 +225,10 @@ async fn boot(machine: &Machine, index: usize) -> Gateway {
     config.command_bytes_max = 64 << 10;
     config.transport.append_bytes_max = 64 << 10;
     config.transport.stream_bytes_max = 256 << 10;
+    config
+}
+
+async fn boot_with(machine: &Machine, config: NodeConfig) -> Gateway {
     let process = machine.boot(|platform| async move {
         let node = start(platform, config, Arc::new(Kv)).await.expect("its disk is intact");
         drop(SimRuntime::spawn(quorate_store::api::admit_reserved(node.clone())));
