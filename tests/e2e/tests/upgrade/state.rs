@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicBool;
 use std::thread;
 
-use e2e::{Cluster, DEADLINE, Random, eventually};
+use e2e::{Cluster, DEADLINE, Node, Random, eventually, start_node};
 use serde_json::{Value, json};
 
 use super::application::{FailoverClient, History, LEASE_TTL, number, watch};
@@ -56,6 +56,23 @@ pub fn survives_upgrade(commit: &str, old: BinaryVersion) {
         await_deletion(&mut client, "app/renewed");
         assert_eq!(client.ok(&format!("GET /leases/{idle}"), &Value::Null)["keys"], json!(["app/idle"]));
         check_permissions(port);
+    }
+    check_peer_port(&mut cluster);
+}
+
+/// The cluster has no peer credentials. After the upgrade, it is protected all the same.
+fn check_peer_port(cluster: &mut Cluster) {
+    let mut guest = Node::new("guest", cluster.directory());
+    start_node(&mut guest, &["--join", &format!("127.0.0.1:{}", cluster.nodes[0].peer_port)]);
+    let await_line = |node: &mut Node, line: &str| {
+        eventually(line, DEADLINE, || {
+            let log = node.process().log();
+            if log.contains(line) { Ok(()) } else { Err(log) }
+        });
+    };
+    await_line(&mut guest, "the cluster requires authentication");
+    for node in &mut cluster.nodes {
+        await_line(node, "peers must now prove that they are members");
     }
 }
 
