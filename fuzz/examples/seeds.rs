@@ -9,6 +9,7 @@ use quorate_core::admission::Admission;
 use quorate_core::bootstrap::{Announcement, BootstrapRecord};
 use quorate_core::log::LogWriter;
 use quorate_core::log::format::{LogIdentity, encode_segment_header};
+use quorate_core::log::mark::LogMark;
 use quorate_core::log::record::{self, Base, Record};
 use quorate_core::log::writer::{LogOptions, Resume, WriteStep};
 use quorate_core::process::Process;
@@ -118,6 +119,8 @@ fn messages() {
     record::encode_base(&Base { vote: Some(vote(true)), last: last_log_id, ..Base::default() }, &mut body);
     write("message", "base", body);
     write("message", "identity", [&[0][..], &identity::encode(LOG)].concat());
+    let mark = LogMark { uuid: LOG.uuid, sequence: 3, segment: 1, offset: 0x3000 };
+    write("message", "mark", [&[0][..], &mark.encode()[..56]].concat());
     let admission = Admission { cluster: ClusterId(5), node: NodeId(7), at: LogId::new(1, 1) };
     write("message", "admission", [&[0][..], &admission.to_file()].concat());
 }

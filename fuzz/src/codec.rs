@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_core::admission::Admission;
 use quorate_core::bootstrap::{BootstrapRecord, Promise};
 use quorate_core::cluster_secret::SecretRecord;
+use quorate_core::log::mark::StoredMark;
 use quorate_core::log::record;
 use quorate_core::wire::{
     AppendRequest, AppendResponse, FRAME_BYTES_MAX, Frame, FrameError, FrameKind, HANDSHAKE_BYTES_MAX, HandshakeError,
@@ -167,6 +168,11 @@ fn small_files(content: &[u8]) {
     for file in [content, &before] {
         if let Ok(identity) = identity::decode(file) {
             assert_eq!(identity::encode(identity), file);
+        }
+        if let Ok(stored) = StoredMark::decode(file) {
+            // The zeros after a slot have no checksum, and may be missing.
+            let slot = &file[stored.slot_at() as usize..];
+            assert_eq!(stored.mark.encode()[..56], slot[..56]);
         }
     }
 }

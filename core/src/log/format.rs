@@ -13,7 +13,7 @@ pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 pub const BATCH_HEADER_BYTES: usize = 64;
 /// Length of the segment header in bytes, its CRC included.
 const SEGMENT_HEADER_BYTES: usize = 52;
-/// The only version of both headers so far.
+/// The only version of both headers and of the mark so far.
 pub const FORMAT_VERSION: u32 = 1;
 
 const SEGMENT_MAGIC: &[u8; 8] = b"QRSEG1\r\n";

@@ -1,6 +1,6 @@
 //! The write-ahead log (WAL) that stores the Raft log, without its I/O: batches ([`mod@format`]), their records
-//! ([`record`]), group commit and the order of writes and syncs ([`writer`]), crash recovery ([`recovery`]), and the
-//! verification of a live log ([`scrub`]).
+//! ([`record`]), group commit and the order of writes and syncs ([`writer`]), crash recovery ([`recovery`]), the
+//! record of how far it had got ([`mark`]), and the verification of a live log ([`scrub`]).
 //!
 //! All records (entries, votes, committed, truncate, purge) form one ordered stream in segment files. They are written
 //! in *flush batches*; batch N+1 is written only after batch N is durable. So after a crash at most the last batch is
@@ -51,6 +51,7 @@
 //! its corruption cannot be mistaken for a torn tail.
 
 pub mod format;
+pub mod mark;
 pub mod purge;
 pub mod record;
 pub mod recovery;

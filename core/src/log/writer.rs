@@ -6,6 +6,7 @@ use super::format::{
     BATCH_HEADER_BYTES, BLOCK_BYTES, BatchKind, LogIdentity, SEGMENT_BYTES_MAX, encode_batch, encode_segment_header,
     padded_len,
 };
+use super::mark::LogMark;
 use super::record::{self, Base, Record};
 use crate::probe;
 use crate::tuning::WAL;
@@ -154,6 +155,8 @@ pub struct LogWriter {
     batch_bytes: u64,
     sequence: u64,
     prev_crc: u32,
+    /// The last batch that is not a seal.
+    mark: LogMark,
     sealed: bool,
     seal_wanted: bool,
     probe_wanted: bool,
@@ -195,6 +198,7 @@ impl LogWriter {
             batch_bytes: 0,
             sequence: resume.sequence,
             prev_crc: resume.prev_crc,
+            mark: LogMark::default(),
             sealed: true,
             seal_wanted: false,
             probe_wanted: false,
@@ -243,6 +247,11 @@ impl LogWriter {
     /// The part of the log that is durable once the flush in flight, if any, has succeeded.
     pub fn extent(&self) -> LogExtent {
         LogExtent { log: self.log, first_segment: self.oldest(), last_segment: self.segment, end: self.offset }
+    }
+
+    /// The newest mark that holds once the flush in flight, if any, has succeeded.
+    pub fn mark(&self) -> LogMark {
+        self.mark
     }
 
     /// Stops writing to a segment. It is deleted, with all older ones, once the log is purged up to the returned index;
@@ -413,6 +422,9 @@ impl LogWriter {
         let offset = self.offset;
         let (mut bytes, crc) = encode_batch(self.log.uuid, kind, segment, offset, self.sequence, self.prev_crc, buf);
         self.prev_crc = crc;
+        if kind != BatchKind::Seal {
+            self.mark = LogMark { uuid: self.log.uuid, sequence: self.sequence, segment, offset };
+        }
         self.offset += bytes.len() as u64;
         // A torn write must not reach into a block of an earlier batch.
         assert!(offset.is_multiple_of(BLOCK_BYTES), "a batch starts at a block boundary");

@@ -19,6 +19,7 @@ use quorate_core::bootstrap::{
 };
 use quorate_core::cluster_secret::{ClusterSecret, SecretRecord};
 use quorate_core::log::format::LogIdentity;
+use quorate_core::log::mark::{LogMark, StoredMark};
 use quorate_core::log::record::Record;
 use quorate_core::log::recovery::{recover, scan_segment};
 use quorate_core::log::writer::{LogOptions, LogWriter, Resume};
@@ -146,6 +147,16 @@ fn log_segments() {
     });
     let ids: Vec<LogId> = recovered.entries.iter().map(|(id, ..)| *id).collect();
     assert_eq!(ids, [LogId::new(3, 1), LogId::new(3, 2)]);
+}
+
+#[test]
+fn log_mark() {
+    let older = LogMark { uuid: LOG.uuid, sequence: 7, segment: 1, offset: 0x7000 };
+    let newer = LogMark { sequence: 12, segment: 2, offset: 0x3000, ..older };
+    let (created, mut file) = StoredMark::create(older);
+    let updated = created.updated(newer);
+    file[updated.slot_at() as usize..].copy_from_slice(&newer.encode());
+    assert_eq!(StoredMark::decode(&golden("log-mark-v1", &file)), Ok(updated));
 }
 
 #[test]

@@ -279,7 +279,8 @@ pub(crate) async fn restore_into(
     let (durable, _) = OrderedWatch::channel(None::<LogId>);
     let log_dir = LogDir { disk, jobs: &readers, path: dir, reserve: &reserve };
     let log = log_store::open(log_dir, config.log, fresh, None, durable).await.map_err(StartError::from)?;
-    log.store.close().await.map_err(|error| StartError::Io { path: dir.to_owned(), error })?;
+    let closed = log.store.close().await.and(log.store.close_mark().await);
+    closed.map_err(|error| StartError::Io { path: dir.to_owned(), error })?;
     Ok(Restored { cluster_id: record.cluster_id(), node_id: fresh.node_id, pairs })
 }
 

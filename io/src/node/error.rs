@@ -121,9 +121,8 @@ impl StartError {
     /// The suggested exit code for the process: see [`exit_code`].
     pub fn exit_code(&self) -> u8 {
         match self {
-            Self::Log(OpenError::Damage { .. } | OpenError::Identity { .. }) | Self::Record { .. } => {
-                exit_code::DAMAGED
-            }
+            Self::Log(OpenError::Damage { .. } | OpenError::Identity { .. } | OpenError::Mark { .. })
+            | Self::Record { .. } => exit_code::DAMAGED,
             Self::Store(StoreError::Damaged { .. } | StoreError::UnknownVersion { .. })
             | Self::StateLost { .. }
             | Self::MixedUp(_)

@@ -10,14 +10,17 @@ use quorate_core::cluster_secret::{self, SecretRecord};
 use quorate_core::disk::{Disk, File, OpenMode, read_file};
 use quorate_core::identity::{self, IdentityError};
 use quorate_core::log::LogCorruption;
-use quorate_core::log::format::{BatchKind, LogIdentity, parse_segment_name, parse_spare_name, segment_name};
+use quorate_core::log::format::{
+    BatchKind, HeaderError, LogIdentity, parse_segment_name, parse_spare_name, segment_name,
+};
+use quorate_core::log::mark::{self, LogMark};
 use quorate_core::log::record::{Base, Record};
 use quorate_core::log::recovery::{CorruptionKind, Found, FoundBatch, Recovered, SegmentFacts, Tail, recover};
 use quorate_core::{ClusterId, LogId, Membership};
 
 use crate::node::{RESTORE_MARKER, RESTORED_BACKUP, RealDisk};
 use crate::platform::DynDisk;
-use crate::raft::log_store::scan_dir;
+use crate::raft::log_store::{read_mark, scan_dir};
 use crate::store::{StoreError, open};
 
 const STORE_DIR: &str = "store";
@@ -67,7 +70,14 @@ fn is_data(name: &str) -> bool {
 
 /// Whether an entry of a data directory is part of a node's data. The lock and the reserve are not.
 pub fn is_node_file(name: &str) -> bool {
-    let others = [STORE_DIR, PROMISE_FILE_NAME, admission::FILE_NAME, cluster_secret::FILE_NAME, RESTORED_BACKUP];
+    let others = [
+        STORE_DIR,
+        PROMISE_FILE_NAME,
+        admission::FILE_NAME,
+        cluster_secret::FILE_NAME,
+        mark::FILE_NAME,
+        RESTORED_BACKUP,
+    ];
     is_data(name) || others.contains(&name) || parse_spare_name(name).is_some()
 }
 
@@ -314,6 +324,31 @@ impl InspectReport {
         }
     }
 
+    fn mark(&mut self, disk: &DynDisk, dir: &Path, log: Option<LogIdentity>) -> io::Result<Option<LogMark>> {
+        let path = dir.join(mark::FILE_NAME);
+        let with_path = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
+        let unusable = match read_mark(disk, dir).map_err(with_path)? {
+            Some(Ok(stored)) if log.is_none_or(|log| log.uuid == stored.mark.uuid) => {
+                let LogMark { segment, offset, .. } = stored.mark;
+                let name = segment_name(segment);
+                self.line("mark", format_args!("the log was synced up to the batch at offset {offset} of {name}"));
+                return Ok(Some(stored.mark));
+            }
+            Some(Ok(_)) => "of another log",
+            None => "none",
+            Some(Err(HeaderError::Invalid)) => "corrupt",
+            Some(Err(newer)) => {
+                self.unusable("mark", true, format_args!("{}: {newer}", path.display()));
+                return Ok(None);
+            }
+        };
+        self.line(
+            "mark",
+            format_args!("{unusable}: a lost end of the log would go unnoticed; a start writes a new mark"),
+        );
+        Ok(None)
+    }
+
     fn log(
         &mut self,
         disk: &DynDisk,
@@ -322,6 +357,7 @@ impl InspectReport {
         applied: Option<Option<LogId>>,
         records: bool,
     ) -> io::Result<()> {
+        let mark = self.mark(disk, dir, identity)?;
         let facts = scan_dir(disk, dir, identity).map_err(io::Error::other)?;
         for facts in facts.values() {
             let len = disk.open(&dir.join(segment_name(facts.segment)), OpenMode::Read)?.len()?;
@@ -334,7 +370,7 @@ impl InspectReport {
             }
             (_, recovered) => recovered,
         };
-        match recovered {
+        match recovered.and_then(|log| log.check_mark(&facts, mark)) {
             Ok(recovered) => self.recovered(&recovered),
             Err(error) => self.unusable("log", error.kind.is_newer(), format_args!("{}/{error}", dir.display())),
         }

@@ -7,14 +7,18 @@
 //! | a node that still leads archives its last writes | `ARCHIVER.flush_timeout` |
 //! | a node that a peer has rejected sends its last ping | `STOP.step_timeout` |
 //! | tasks and connections end | |
-//! | consensus stops, then the log, then the store | `STOP.step_timeout` each |
+//! | the store commits what is applied | `STOP.step_timeout` |
+//! | consensus stops, then the log, then the store and the log's mark | `STOP.step_timeout` each |
 //! | the directory is unlocked, if no write is pending | |
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join};
+use quorate_core::probe;
 
+use super::disk::durable_state;
 use super::inner::NodeInner;
 use super::lifecycle::log_failure;
 use super::{Node, StopError};
@@ -63,9 +67,9 @@ impl<P: Platform> Node<P> {
         self.inner.life.stopped().await
     }
 
-    /// Stops gracefully: rejects new writes, drains those in flight, transfers leadership, stops consensus, syncs the
-    /// log, and unlocks the directory. Takes bounded time: what a stalled disk does not finish is left to recovery.
-    /// Idempotent; every call returns when the node has stopped.
+    /// Stops gracefully: rejects new writes, drains those in flight, transfers leadership, commits the store, stops
+    /// consensus, syncs the log, and unlocks the directory. Takes bounded time: what a stalled disk does not finish is
+    /// left to recovery. Idempotent; every call returns when the node has stopped.
     ///
     /// ```
     /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
@@ -131,11 +135,12 @@ impl NodeInner {
         // A peer may also have rejected this node during the drain.
         let _ = Runtime::timeout(timeout, life.wait_for_last_ping()).await;
         life.end_tasks();
-        ctx.store.set_awaits_repairs(false);
         if let Some(server) = lock(&ctx.server).take() {
             server.shutdown();
         }
         ctx.transport.shutdown();
+        let _ = Runtime::timeout(timeout, self.commit_store()).await;
+        ctx.store.set_awaits_repairs(false);
         let _ = Runtime::timeout(timeout, ctx.consensus.shutdown()).await;
         let closed = Runtime::timeout(timeout, ctx.log.close()).await;
         let idle = Runtime::timeout(timeout, close_storage(&ctx.log, &ctx.store, ctx.dir.jobs.as_ref())).await;
@@ -144,6 +149,7 @@ impl NodeInner {
             // Otherwise a write may still be pending, and the directory must stay locked.
             drop(lock(&ctx.dir.lock).take());
         }
+        let closed = closed.map(|closed| closed.and(idle.unwrap_or(Ok(()))));
         match (failed, closed) {
             (Some(error), _) => Err(error),
             (None, Ok(Ok(()))) => ctx.store.fault().map_or(Ok(()), |error| Err(StopError::from(&error))),
@@ -151,13 +157,30 @@ impl NodeInner {
             (None, Err(_)) => Err(StopError::Storage("the disk does not respond".to_owned())),
         }
     }
+
+    /// Commits the applied entries, so that the log is not their only copy, and the next start need not replay them.
+    async fn commit_store(&self) {
+        let store = &self.ctx.store;
+        let is_writable = self.ctx.config.storage.dir().is_some() && !self.space.disk_full();
+        // A commit would queue behind an entry that waits for a corrupt value.
+        let is_working = self.life.failure().is_none() && store.awaited_value().is_none();
+        if is_writable && is_working && store.applied() > store.durable() {
+            probe!("stop: the store is committed");
+            // The log has the entries in any case. If the store fails, the stop reports that.
+            let _ = durable_state(&self.ctx, &self.space, store.applied()).await;
+        }
+    }
 }
 
 /// Waits until nothing writes to the directory, even if parts of the node still exist: a snapshot that is being built
 /// or received holds the store. The log must already be closed.
-pub(crate) async fn close_storage(log: &LogStore, store: &StateMachineStore, jobs: Option<&Jobs>) {
-    store.close().await;
+///
+/// # Errors
+/// The I/O error that failed the log.
+pub(crate) async fn close_storage(log: &LogStore, store: &StateMachineStore, jobs: Option<&Jobs>) -> io::Result<()> {
+    let (marked, ()) = join(log.close_mark(), store.close()).await;
     for jobs in jobs.into_iter().chain(log.jobs()) {
         jobs.finish().await;
     }
+    marked
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join;
 
-use super::disk::reclaim;
+use super::disk::{commit_when_idle, reclaim};
 use super::inner::NodeInner;
 
 impl NodeInner {
@@ -23,6 +23,7 @@ impl NodeInner {
             self.run(|node| async move {
                 join(reclaim(&node.ctx), node.scrubber.run()).await;
             });
+            self.run(|node| async move { commit_when_idle(&node.ctx, &node.space).await });
         }
         self.run(|node| async move { node.members.watch_members().await });
         self.run(|node| async move { node.members.reconcile().await });

@@ -64,6 +64,14 @@ quorate_core::tuning! {
         worst_case_every: u64 = 30, drawn 1..=8;
     }
 
+    /// The store commits of an idle node.
+    pub(crate) const IDLE_COMMIT: IdleCommitTuning = "idle_commit" {
+        /// With this many applied entries that are not in the store, the commit starts at once.
+        entries_min: u64 = 100, drawn 1..=20;
+        /// With fewer entries, it starts this long after the previous one, or after the node's start.
+        pause: Duration = secs(5 * 60), drawn secs(1)..=secs(4);
+    }
+
     /// Queries to all members.
     pub(crate) const FANOUT_HANDLERS: FanoutHandlerTuning = "fanout_handlers" {
         /// The limit on concurrent queries per topic.
@@ -166,7 +174,7 @@ quorate_core::tuning! {
     pub(crate) const STOP: StopTuning = "stop" {
         /// How long a stopping node waits for writes in flight.
         drain_timeout: Duration = secs(5), drawn ms(500)..=secs(2);
-        /// How long consensus, the log and the store may each take to stop.
+        /// How long the last commit may take, and how long consensus, the log and the store may each take to stop.
         step_timeout: Duration = secs(5), drawn ms(500)..=secs(3);
     }
 

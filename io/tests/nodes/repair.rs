@@ -94,6 +94,29 @@ impl Cluster {
     }
 }
 
+/// The files of an idle node's store.
+struct SavedStore {
+    dir: std::path::PathBuf,
+    files: Vec<(std::path::PathBuf, Vec<u8>)>,
+}
+
+impl SavedStore {
+    fn read(node_dir: &Path) -> Self {
+        let dir = node_dir.join("store");
+        let paths = std::fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path());
+        let files = paths.map(|path| (path.clone(), std::fs::read(path).unwrap())).collect();
+        Self { dir, files }
+    }
+
+    fn put_back(self) {
+        std::fs::remove_dir_all(&self.dir).unwrap();
+        std::fs::create_dir(&self.dir).unwrap();
+        for (path, content) in self.files {
+            std::fs::write(path, content).unwrap();
+        }
+    }
+}
+
 /// Flips a bit of the value of `key`, in a file with this extension.
 fn corrupt_file(dir: &Path, extension: Option<&str>, key: u8) {
     let files = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
@@ -147,6 +170,7 @@ fn every_node_repairs_its_values_from_the_only_good_copies() {
 fn apply_waits_for_a_good_copy_also_during_the_replay_of_a_start() {
     run(async {
         let mut cluster = Cluster::start(3).await;
+        let stores = [0, 1, 2].map(|n| SavedStore::read(&cluster.node_dir(n)));
         cluster.corrupt(0, b'a');
         assert!(cluster.write(0, b"Ga").await == value(b'a'));
         until("the copy is on disk", async || is_intact(&cluster.node_dir(0))).await;
@@ -156,7 +180,10 @@ fn apply_waits_for_a_good_copy_also_during_the_replay_of_a_start() {
             node.read(Consistency::Linearizable).await.unwrap();
         }
         cluster.stop().await;
-        // No node can replay its log alone.
+        // As after a crash, the stores lack these commands. No node can replay its log alone.
+        for store in stores {
+            store.put_back();
+        }
         for (n, key) in b"abc".iter().enumerate() {
             cluster.corrupt(n, *key);
             cluster.nodes.push(cluster.start_node(n).await);

@@ -51,7 +51,7 @@ async fn start_three(addrs: &[String], dir: &Path) -> Vec<Node<Binary>> {
 async fn replace(nodes: &mut Vec<Node<Binary>>, n: usize, addrs: &[String], dir: &Path, binary: Binary) {
     nodes.remove(n).stop().await.unwrap();
     let node = start(n, addrs, dir, binary).await.unwrap();
-    // The unversioned binary may never become ready: it replays the log, and diverges at once.
+    // The unversioned binary may never become ready: it diverges with the first entry that it applies.
     if binary != Binary::Unversioned {
         node.ready().await.unwrap();
     }
@@ -80,9 +80,12 @@ fn a_new_version_takes_effect_everywhere_at_once_and_permanently() {
             until("the new version", async || node.machine_version() == 1).await;
         }
         assert_eq!(nodes[0].write(&100).await.unwrap(), 500);
-        // A replay uses the version that was active originally.
+        // A replay uses the version that was active originally. Without its store, a node replays the whole log.
         for n in 0..3 {
-            replace(&mut nodes, n, &addrs, dir.path(), Binary::New).await;
+            nodes.remove(n).stop().await.unwrap();
+            std::fs::remove_dir_all(dir.path().join(format!("n{n}/store"))).unwrap();
+            nodes.insert(n, start(n, &addrs, dir.path(), Binary::New).await.unwrap());
+            nodes[n].ready().await.unwrap();
         }
         assert_eq!(sums(&nodes).await, [Some(500); 3]);
         assert!(nodes.iter().all(|node| node.cluster().differ.is_empty()));

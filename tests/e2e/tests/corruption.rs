@@ -6,9 +6,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use e2e::{Cluster, output, quorate};
-use quorate_core::log::format::{BatchKind, parse_segment_name};
-use quorate_core::log::recovery::{FoundBatch, scan_segment};
+use e2e::{Cluster, DEADLINE, Signal, eventually, http, output, quorate};
+use quorate_core::log::format::{BatchHeader, BatchKind, parse_segment_name};
+use quorate_core::log::mark::{self, LogMark, StoredMark};
+use quorate_core::log::recovery::{Found, FoundBatch, scan_segment};
 
 /// A single node, killed when its WAL had several segments and was fully sealed.
 fn killed_node(test: &str) -> Cluster {
@@ -217,4 +218,118 @@ fn corrupt_store_is_rebuilt_from_the_log() {
         assert_eq!(cluster.list(0).found.len(), 20, "{name}");
         cluster.nodes[0].kill();
     }
+}
+
+/// A single node that has acknowledged 120 writes, of which its second segment has the last 110.
+fn written_node(test: &str) -> Cluster {
+    let mut cluster = Cluster::started(test, 1);
+    for index in 0..120 {
+        if index == 10 {
+            cluster.nodes[0].kill();
+            cluster.start(0);
+            cluster.wait_leader();
+        }
+        cluster.put(0, &format!("k{index}"), "1");
+    }
+    cluster
+}
+
+/// The newest segment, and its last batch with an entry.
+fn last_write(dir: &Path) -> (PathBuf, BatchHeader) {
+    let (newest, batches) = segments(dir).pop().expect("a log");
+    let has_entry = |batch: &&FoundBatch| batch.records.iter().any(|record| matches!(record, Found::Entry(..)));
+    (newest, batches.iter().rfind(has_entry).expect("it has entries").header)
+}
+
+/// Truncates a file, and then extends it with zeros to `len`.
+fn cut(path: &Path, offset: u64, len: u64) {
+    let file = fs::File::options().write(true).open(path).expect("writable");
+    file.set_len(offset).and_then(|()| file.set_len(len)).expect("writable");
+}
+
+fn assert_lost_end_is_rejected(cluster: &Cluster) {
+    let (newest, last) = last_write(&cluster.nodes[0].data_dir);
+    let name = newest.file_name().and_then(|name| name.to_str()).expect("UTF-8");
+    let len = fs::metadata(&newest).expect("it is there").len();
+    let parts = [name, &format!("offset {}", last.offset), "had been synced is missing"];
+    with_corruption(cluster, "the last write is cut off", || cut(&newest, last.offset, last.offset), &parts);
+    with_corruption(cluster, "the last write is zeroed", || cut(&newest, last.offset, len), &parts);
+    with_corruption(cluster, "the newest segment is zeroed", || cut(&newest, 0, len), &[name]);
+    let remove = || fs::remove_file(&newest).expect("writable");
+    with_corruption(cluster, "the newest segment is deleted", remove, &[name, "this segment is missing"]);
+}
+
+/// Loses the newest segment, and checks that `quorate repair` finds all keys in the store and reports the lost end.
+fn assert_store_has_all_writes(cluster: &Cluster) {
+    let dir = &cluster.nodes[0].data_dir;
+    fs::remove_file(last_write(dir).0).expect("writable");
+    let refusal = String::from_utf8(output(cluster.command(0)).stderr).expect("UTF-8");
+    assert!(refusal.contains("`quorate repair`"), "{refusal}");
+    let mut repair = quorate();
+    repair.arg("repair").arg(dir).arg(cluster.directory().path().join("backup")).args(["-o", "json"]);
+    let repaired = output(repair);
+    let report: serde_json::Value = serde_json::from_slice(&repaired.stdout).expect("JSON");
+    assert_eq!(repaired.status.code(), Some(29), "{report}");
+    assert_eq!(report["keys"], 120, "{report}");
+    assert_eq!(report["lost"][0]["kind"], "unreadable_entries", "{report}");
+    assert!(report["lost"][0]["last"].is_null(), "{report}");
+}
+
+#[test]
+fn log_that_lost_its_end_after_a_stop_is_rejected_and_the_store_has_the_writes() {
+    let mut cluster = written_node("lost-end-stop");
+    assert!(cluster.nodes[0].stop(Signal::TERM).success());
+    assert_lost_end_is_rejected(&cluster);
+    assert_store_has_all_writes(&cluster);
+}
+
+#[test]
+fn log_that_lost_its_end_after_an_idle_node_was_killed_is_rejected_and_the_store_has_the_writes() {
+    let mut cluster = written_node("lost-end-kill");
+    let dir = cluster.nodes[0].data_dir.clone();
+    let (_, last) = last_write(&dir);
+    eventually("the mark and the store have the last write", DEADLINE, || {
+        let stored = fs::read(dir.join(mark::FILE_NAME)).ok().and_then(|file| StoredMark::decode(&file).ok());
+        let is_marked = stored.is_some_and(|stored| stored.mark.sequence >= last.sequence);
+        let metrics = http::Client::new(cluster.nodes[0].api_port, DEADLINE).send("GET", "/metrics", None);
+        let is_committed =
+            metrics.is_ok_and(|all| all.text().lines().any(|line| line == "quorate_store_dirty_bytes 0"));
+        (is_marked && is_committed).then_some(()).ok_or(format!("{stored:?}, committed: {is_committed}"))
+    });
+    cluster.nodes[0].kill();
+    assert_lost_end_is_rejected(&cluster);
+    assert_store_has_all_writes(&cluster);
+}
+
+#[test]
+fn intact_log_starts_with_a_missing_corrupt_stale_or_foreign_mark() {
+    let mut cluster = Cluster::started("harmless-marks", 1);
+    let path = cluster.nodes[0].data_dir.join(mark::FILE_NAME);
+    let stale = fs::read(&path).expect("the node has a mark");
+    let (_, foreign) = StoredMark::create(LogMark { uuid: 1, sequence: 1 << 40, segment: 99, offset: 4096 });
+    let cases = [
+        (None, "mark       none"),
+        (Some(vec![0xff; stale.len()]), "mark       corrupt"),
+        (Some(Vec::new()), "mark       corrupt"),
+        // A binary that does not know the mark leaves it behind.
+        (Some(stale), "mark       the log was synced up to"),
+        (Some(foreign), "mark       of another log"),
+    ];
+    for (count, (content, described)) in (1..).zip(cases) {
+        cluster.put(0, &format!("k{count}"), "1");
+        assert!(cluster.nodes[0].stop(Signal::TERM).success());
+        match content {
+            Some(content) => fs::write(&path, content).expect("writable"),
+            None => fs::remove_file(&path).expect("writable"),
+        }
+        let (code, text) = inspect(&cluster.nodes[0].data_dir, &[]);
+        assert!(code == Some(0) && text.contains(described), "{text}");
+        cluster.start(0);
+        cluster.wait_leader();
+        assert_eq!(cluster.list(0).found.len(), count, "{described}");
+    }
+    cluster.put(0, "last", "1");
+    assert!(cluster.nodes[0].stop(Signal::TERM).success());
+    let (newest, last) = last_write(&cluster.nodes[0].data_dir);
+    with_corruption(&cluster, "the new mark counts", || cut(&newest, last.offset, last.offset), &["had been synced"]);
 }

@@ -15,7 +15,7 @@ const MESSAGE: &str = "written by a newer version: format 2, this binary support
 /// A file of the data directory, and a function that converts it to the next format version.
 type FileCase = (&'static str, fn(&mut Vec<u8>));
 
-const CASES: [FileCase; 9] = [
+const CASES: [FileCase; 10] = [
     ("log-", |file| bump_version(file, 0, 8, 48)),
     ("log-", |file| {
         let facts = scan_segment(newest_segment(file), &Bytes::copy_from_slice(file), None);
@@ -23,6 +23,7 @@ const CASES: [FileCase; 9] = [
         bump_version(file, last, 4, 60);
     }),
     ("identity", |file| bump_version(file, 0, 8, 36)),
+    ("wal-mark", |file| bump_version(file, 0, 8, 52)),
     ("bootstrap", newer_record),
     ("admission", newer_record),
     ("promise", newer_record),

@@ -26,11 +26,11 @@ pub enum CorruptionKind {
     /// No segment has a valid base, yet this node has been in use. The error points to where a base was durable.
     #[error("no segment has a valid base batch, but this data directory has been in use")]
     NoBase,
-    /// A segment that the newest base needs is missing.
+    /// A segment that the newest base needs, or that the mark names, is missing.
     #[error("this segment is missing, and the log needs it")]
     MissingSegment,
-    /// A batch is unreadable though it was durable.
-    #[error("a batch that had been synced is unreadable")]
+    /// A batch is missing or unreadable though it was durable.
+    #[error("a batch that had been synced is missing or unreadable")]
     BadBatch,
     /// A segment's first block is unreadable though the segment was in use.
     #[error("the segment header is unreadable")]

@@ -27,6 +27,9 @@
 //! | K | the log is purged beyond the store | damage | purges stop at the durable state, so the store lost data |
 //!
 //! *Damage* is corruption. Case I includes a directory with an identity or a store but no segment.
+//!
+//! Cases C, D, E and J also fit a log that has lost its end. [`Recovered::check_mark`] reports that as case F, or as
+//! case I if the marked segment is missing.
 
 mod corruption;
 mod replay;
@@ -42,6 +45,7 @@ pub use self::scan::{Found, FoundBatch, SegmentFacts, Tail, scan_segment};
 use self::corruption::corruption;
 use self::replay::{Replay, finish};
 use super::format::{BLOCK_BYTES, HeaderError, LogIdentity};
+use super::mark::LogMark;
 use super::writer::{RecordLocation, Resume};
 use crate::probe;
 use crate::types::LogId;
@@ -95,6 +99,29 @@ pub struct Recovered {
     pub cut: Option<(u64, u64)>,
     /// Whether the log was reset to the store's applied id.
     pub reset: bool,
+}
+
+impl Recovered {
+    /// Checks that the log, as recovered from `segments`, reaches the directory's mark. The mark of another log is a
+    /// leftover, and proves nothing.
+    ///
+    /// # Errors
+    /// Where the log ends, if that is below the mark. No file may be changed then.
+    pub fn check_mark(
+        self,
+        segments: &BTreeMap<u64, SegmentFacts>,
+        mark: Option<LogMark>,
+    ) -> Result<Self, LogCorruption> {
+        let is_own = |mark: &LogMark| self.log.is_some_and(|log| log.uuid == mark.uuid);
+        let Some(mark) = mark.filter(|mark| is_own(mark) && mark.sequence > self.resume.sequence) else {
+            return Ok(self);
+        };
+        probe!("recovery: the log ends below its mark");
+        Err(match segments.get(&mark.segment) {
+            Some(facts) => corruption(mark.segment, facts.end(), CorruptionKind::BadBatch),
+            None => corruption(mark.segment, 0, CorruptionKind::MissingSegment),
+        })
+    }
 }
 
 /// Recovers the log from the segments of a directory. `log` is the directory's identity, if any; `applied` is the last

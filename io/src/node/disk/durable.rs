@@ -1,4 +1,4 @@
-//! The wait for the applied state to become durable, which precedes a backup and a defragmentation.
+//! The wait for the applied state to become durable, which precedes a backup, a defragmentation and a stop.
 
 use std::time::Duration;
 

@@ -64,7 +64,7 @@ impl StartupResources {
         if let Some((log, store)) = self.data.take() {
             // An error here would hide the original one.
             let _ = log.close().await;
-            close_storage(&log, &store, None).await;
+            let _ = close_storage(&log, &store, None).await;
         }
         for jobs in &self.handles.jobs {
             jobs.finish().await;

@@ -6,6 +6,7 @@
 //! records are only queued, as is the news that the candidate of a durable vote has won.
 
 mod force_new_cluster;
+mod mark;
 mod open;
 mod reader;
 mod repair;
@@ -32,11 +33,13 @@ use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::WatchSenderOf;
 use openraft_rt::AsyncRuntime;
 use quorate_core::disk::Wake;
+use quorate_core::log::mark::LogMark;
 use quorate_core::log::record::{Base, Record};
 use quorate_core::log::writer::{Flush, LogOptions, RecordLocation};
 use quorate_core::process::Promises;
 use quorate_core::{LogId, Vote, probe};
 
+use self::mark::MarkWriter;
 use self::repair::LogRepair;
 use self::sync_meter::SyncMeter;
 use self::timeline::LogTimeline;
@@ -50,6 +53,7 @@ use crate::sync::lock;
 use crate::sync::timings::{Histogram, Timings};
 use crate::tuning::storage::LOG_STORE;
 
+pub(crate) use mark::read_mark;
 pub use open::{LogDir, OpenError, OpenedLog, open};
 pub(crate) use open::{LogSummary, peek, scan_dir};
 pub use reader::LogReader;
@@ -182,6 +186,8 @@ struct LogStoreState {
     /// The readable segments. Files are opened only for a read: a log may have more segments than the open file limit.
     segments: BTreeMap<u64, SegmentPin>,
     repair: LogRepair,
+    /// The last durable batch, for the next update of the mark.
+    mark: LogMark,
 }
 
 impl LogStoreState {
@@ -213,6 +219,7 @@ impl LogStoreState {
             failed: FirstError::default(),
             segments,
             repair: LogRepair::default(),
+            mark: LogMark::default(),
         }
     }
 
@@ -336,6 +343,8 @@ struct LogStoreInner {
     timeline: Mutex<LogTimeline<Moment>>,
     syncs: Mutex<SyncMeter<Moment>>,
     wake: OnceLock<DynWake>,
+    /// Not set in memory mode.
+    mark_writer: OnceLock<MarkWriter>,
     /// The worker that reads evicted entries, and the directory; `None` in memory mode.
     on_disk: Option<(Jobs, PathBuf)>,
 }
@@ -395,6 +404,7 @@ impl LogStore {
             timeline: Mutex::default(),
             syncs: Mutex::new(SyncMeter::new(Moment::now())),
             wake: OnceLock::new(),
+            mark_writer: OnceLock::new(),
             on_disk,
         };
         Self { shared: Arc::new(shared) }

@@ -8,15 +8,17 @@ use bytes::Bytes;
 use quorate_core::disk::{Disk, File, OpenMode, read_file};
 use quorate_core::identity::{self, IdentityError};
 use quorate_core::log::format::{
-    BatchHeader, LogIdentity, SEGMENT_BYTES_MAX, batch_body, decode_batch_header, parse_segment_name, parse_spare_name,
-    segment_name,
+    BatchHeader, HeaderError, LogIdentity, SEGMENT_BYTES_MAX, batch_body, decode_batch_header, parse_segment_name,
+    parse_spare_name, segment_name,
 };
+use quorate_core::log::mark::{self, StoredMark};
 use quorate_core::log::record::{self, Record};
 use quorate_core::log::recovery::{CorruptionKind, Recovered, SegmentFacts, recover, scan_segment};
 use quorate_core::log::writer::LogOptions;
 use quorate_core::log::{LogCorruption, LogWriter, WriteStep};
 use quorate_core::{LogId, Membership, Payload};
 
+use super::mark::{MarkFile, read_mark};
 use super::worker::{LogWorker, SegmentFiles, SegmentPin};
 use super::{DurableSender, EntrySlot, LogConfig, LogStore, LogStoreState};
 use crate::disk::jobs::Jobs;
@@ -43,6 +45,14 @@ pub enum OpenError {
         path: PathBuf,
         /// Why the file is invalid.
         error: IdentityError,
+    },
+    /// A newer version wrote the mark of the log. Nothing was changed.
+    #[error("{}: {error}", path.display())]
+    Mark {
+        /// The file.
+        path: PathBuf,
+        /// Why the file cannot be used.
+        error: HeaderError,
     },
     /// An I/O error.
     #[error("{}: {error}", path.display())]
@@ -111,7 +121,7 @@ pub async fn open(
     let reserve = reserve.clone();
     let recovery = move |disk: &DynDisk| recover_dir(disk, &job_dir, reserve, config, fresh, applied);
     let stopped = |e| OpenError::Io { path: dir.to_owned(), error: io::Error::other(e) };
-    let (state, writer, segments, identity) = jobs.run(recovery).await.map_err(stopped)??;
+    let RecoveredLog { state, writer, segments, mark_file, identity } = jobs.run(recovery).await.map_err(stopped)??;
     let boot_epoch = writer.boot_epoch();
     let has_history = state.vote.is_some() || state.purged.is_some() || !state.slots.is_empty();
     let term = state.durable_term;
@@ -121,6 +131,7 @@ pub async fn open(
     // No other task has the store yet, so nothing was set before.
     let _ = store.shared.wake.set(wake);
     store.start_sealer();
+    store.start_marking(disk, mark_file);
     Ok(OpenedLog { store, identity, boot_epoch, has_history, term, last })
 }
 
@@ -149,8 +160,9 @@ pub(crate) async fn peek(jobs: &Jobs, dir: &Path) -> Result<Option<LogSummary>, 
 
 fn peek_dir(disk: &DynDisk, dir: &Path) -> Result<Option<LogSummary>, OpenError> {
     let known = read_identity(disk, dir)?;
+    let mark = usable_mark(disk, dir)?;
     // The store will be fetched from a peer, and will cover the purged entries.
-    let recovered = recover_confirmed(disk, dir, known, |scans| {
+    let recovered = recover_confirmed(disk, dir, known, mark, |scans| {
         recover(scans, known, None).or_else(|damage| match damage.kind {
             CorruptionKind::StoreBehindPurge { purged, .. } => recover(scans, known, Some(purged)),
             _ => Err(damage),
@@ -174,7 +186,13 @@ fn peek_dir(disk: &DynDisk, dir: &Path) -> Result<Option<LogSummary>, OpenError>
     Ok(Some(LogSummary { identity, boot_epoch: base.boot_epoch, snapshot: base.purged.max(installed), membership }))
 }
 
-type RecoveredLogParts = (super::LogStoreState, LogWriter, SegmentFiles, LogIdentity);
+struct RecoveredLog {
+    state: LogStoreState,
+    writer: LogWriter,
+    segments: SegmentFiles,
+    mark_file: MarkFile,
+    identity: LogIdentity,
+}
 
 fn recover_dir(
     disk: &DynDisk,
@@ -183,9 +201,10 @@ fn recover_dir(
     config: LogConfig,
     fresh: LogIdentity,
     applied: Option<LogId>,
-) -> Result<RecoveredLogParts, OpenError> {
+) -> Result<RecoveredLog, OpenError> {
     let known = read_identity(disk, dir)?;
-    let recovered = recover_confirmed(disk, dir, known, |scans| recover(scans, known, applied))?;
+    let found_mark = usable_mark(disk, dir)?;
+    let recovered = recover_confirmed(disk, dir, known, found_mark, |scans| recover(scans, known, applied))?;
     let identity = known.or(recovered.log).unwrap_or(fresh);
     log_recovery(dir, &recovered);
     if known.is_none() && (recovered.resume.base.vote.is_some() || recovered.resume.base.last.is_some()) {
@@ -212,6 +231,8 @@ fn recover_dir(
         let content = identity::encode(identity);
         replace_file_reserved(disk, Some(&reserve), &path, &content).map_err(|e| io_error(&path, e))?;
     }
+    let mark_file = MarkFile::open(disk, dir, &reserve, found_mark, writer.mark());
+    let mark_file = mark_file.map_err(|e| io_error(&dir.join(mark::FILE_NAME), e))?;
     let created = first.steps.iter().filter_map(|step| match step {
         WriteStep::Create { segment, .. } => Some(*segment),
         _ => None,
@@ -227,7 +248,8 @@ fn recover_dir(
     });
     let mut state = LogStoreState::recovered(&base, slots.collect(), readable);
     state.repair.record_flush(writer.extent());
-    Ok((state, writer, segments, identity))
+    state.mark = writer.mark();
+    Ok(RecoveredLog { state, writer, segments, mark_file, identity })
 }
 
 /// Removes the spare segments of the previous process, whose numbers may be reused.
@@ -248,20 +270,40 @@ fn read_identity(disk: &DynDisk, dir: &Path) -> Result<Option<LogIdentity>, Open
     }
 }
 
+/// The directory's mark, if any. A corrupt one is no reason to reject a log: it holds no data.
+fn usable_mark(disk: &DynDisk, dir: &Path) -> Result<Option<StoredMark>, OpenError> {
+    let path = dir.join(mark::FILE_NAME);
+    match read_mark(disk, dir) {
+        Ok(None) => Ok(None),
+        Ok(Some(Ok(stored))) => Ok(Some(stored)),
+        Ok(Some(Err(HeaderError::Invalid))) => {
+            tracing::warn!(
+                path = %path.display(),
+                "this file is corrupt and will be replaced: this start cannot detect a lost end of the log. Check the \
+                 disk"
+            );
+            Ok(None)
+        }
+        Ok(Some(Err(error))) => Err(OpenError::Mark { path, error }),
+        Err(error) => Err(OpenError::Io { path, error }),
+    }
+}
+
 type SegmentScans = BTreeMap<u64, SegmentFacts>;
 
-/// Scans the log and lets `decide` interpret it. A segment is reread from the disk before its content causes the log to
-/// be rejected or truncated, or a segment to be removed.
+/// Scans the log, lets `decide` interpret it, and compares the result with the mark. A segment is reread from the disk
+/// before its content causes the log to be rejected or truncated, or a segment to be removed.
 fn recover_confirmed(
     disk: &DynDisk,
     dir: &Path,
     known: Option<LogIdentity>,
+    mark: Option<StoredMark>,
     decide: impl Fn(&SegmentScans) -> Result<Recovered, LogCorruption>,
 ) -> Result<Recovered, OpenError> {
     let mut scans = scan_dir(disk, dir, known)?;
     let mut confirmed = BTreeSet::new();
     loop {
-        let decided = decide(&scans);
+        let decided = decide(&scans).and_then(|log| log.check_mark(&scans, mark.map(|stored| stored.mark)));
         let suspect = suspect_segments(&scans, &decided).find(|segment| !confirmed.contains(segment));
         let Some(segment) = suspect else {
             return decided.map_err(|damage| OpenError::Damage { dir: dir.to_owned(), damage });

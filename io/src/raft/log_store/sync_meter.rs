@@ -9,6 +9,8 @@ use quorate_core::log::WriteStep;
 pub(crate) struct SyncMeter<I> {
     /// When the last flush started or ended.
     changed_at: I,
+    /// When a sync of another file last showed that the disk works.
+    other_sync_at: I,
     /// The number of syncs in the flush that is in flight.
     in_flight: Option<u32>,
     /// The time for one sync in the last flush, and in the one before it.
@@ -18,7 +20,7 @@ pub(crate) struct SyncMeter<I> {
 
 impl<I: Copy + Ord + Sub<Output = Duration>> SyncMeter<I> {
     pub(super) fn new(now: I) -> Self {
-        Self { changed_at: now, in_flight: None, last: Duration::ZERO, previous: Duration::ZERO }
+        Self { changed_at: now, other_sync_at: now, in_flight: None, last: Duration::ZERO, previous: Duration::ZERO }
     }
 
     pub(super) fn start_flush(&mut self, steps: &[WriteStep], now: I) {
@@ -39,6 +41,11 @@ impl<I: Copy + Ord + Sub<Output = Duration>> SyncMeter<I> {
         self.changed_at = now;
     }
 
+    /// Records a completed sync outside of the log, which takes the place of a probe.
+    pub(super) fn record_other_sync(&mut self, now: I) {
+        self.other_sync_at = now;
+    }
+
     /// The latency of a sync. One slow flush does not make a slow disk, so this is the faster of the last two.
     pub(crate) fn latency(&self) -> Duration {
         self.last.min(self.previous)
@@ -49,9 +56,12 @@ impl<I: Copy + Ord + Sub<Output = Duration>> SyncMeter<I> {
         self.in_flight.map_or(Duration::ZERO, |syncs| self.elapsed(now).saturating_sub(self.latency() * (syncs - 1)))
     }
 
-    /// How long no flush has been in flight.
+    /// How long no flush has been in flight, and no other sync has completed.
     pub(super) fn idle_for(&self, now: I) -> Duration {
-        if self.in_flight.is_some() { Duration::ZERO } else { self.elapsed(now) }
+        if self.in_flight.is_some() {
+            return Duration::ZERO;
+        }
+        self.elapsed(now).min(now.max(self.other_sync_at) - self.other_sync_at)
     }
 
     fn elapsed(&self, now: I) -> Duration {
@@ -72,6 +82,8 @@ mod tests {
         meter.start_flush(&[SYNC], ms(0));
         meter.end_flush(ms(500));
         assert_eq!((meter.latency(), meter.waiting(ms(900)), meter.idle_for(ms(900))), (ms(0), ms(0), ms(400)));
+        meter.record_other_sync(ms(800));
+        assert_eq!(meter.idle_for(ms(900)), ms(100));
         meter.start_flush(&[SYNC, SYNC], ms(1_000));
         meter.end_flush(ms(2_200));
         assert_eq!(meter.latency(), ms(500));

@@ -240,7 +240,7 @@ fn unless_missing(result: io::Result<()>) -> io::Result<()> {
     result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
-fn with_path(path: &Path, e: &io::Error) -> io::Error {
+pub(super) fn with_path(path: &Path, e: &io::Error) -> io::Error {
     io::Error::new(e.kind(), format!("{}: {e}", path.display()))
 }
 
@@ -420,6 +420,7 @@ impl LogWorker {
             }
             state.repair.record_flush(self.writer.extent());
             state.mark_durable(&flush);
+            state.mark = self.writer.mark();
             state.evict(shared.config.cache_bytes);
             state.assert_invariants();
             shared.publish(&state);

@@ -14,6 +14,7 @@ use quorate_core::log::format::{
     BATCH_HEADER_BYTES, BLOCK_BYTES, BatchHeader, BatchKind, HeaderError, SEGMENT_BYTES_MAX, batch_body,
     decode_batch_header, decode_segment_header, encode_batch, parse_segment_name, segment_name,
 };
+use quorate_core::log::mark::{self, StoredMark};
 use quorate_core::log::record::{self, Record, RecordError};
 use quorate_core::log::writer::RecordLocation;
 use quorate_core::{Entry, LogId, Payload, identity};
@@ -64,6 +65,7 @@ impl SalvagedWal {
         for segment in segments {
             wal.scan_segment(uuid, segment)?;
         }
+        wal.is_end_lost |= wal.ends_below_mark(uuid);
         Ok(wal)
     }
 
@@ -129,6 +131,13 @@ impl SalvagedWal {
             }
         }
         Ok(log.map(|log| log.uuid))
+    }
+
+    /// Whether the mark shows that a batch after the last valid one was durable.
+    fn ends_below_mark(&self, uuid: u128) -> bool {
+        let file = read_file(&self.disk, &self.dir.join(mark::FILE_NAME)).unwrap_or_default();
+        let last = self.previous.map(|batch| batch.sequence);
+        StoredMark::decode(&file).is_ok_and(|stored| stored.mark.uuid == uuid && Some(stored.mark.sequence) > last)
     }
 
     /// Reads up to the end of the file. Also returns [where the bad sectors end](TolerantFile::bad_end).

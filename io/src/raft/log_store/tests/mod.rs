@@ -458,7 +458,7 @@ fn segments_are_open_only_during_reads() {
         assert_eq!(read.len(), 40);
         let open =
             std::fs::read_dir("/proc/self/fd").unwrap().filter_map(|fd| std::fs::read_link(fd.ok()?.path()).ok());
-        let open: Vec<_> = open.filter(|path| path.starts_with(dir.path())).collect();
+        let open: Vec<_> = open.filter(|path| path.starts_with(dir.path()) && !path.ends_with("wal-mark")).collect();
         assert!(segment_files(&dir).len() > 40 && open.len() < 4, "{open:?}");
     });
 }
