@@ -18,7 +18,7 @@ pub const SEEDS_MIN_FOR_PROBES: u64 = 20_000;
 const PROBE: u64 = 0;
 
 /// Each target, and its minimum count per thousand seeds.
-const REACHED: [(&str, u64); 58] = [
+const REACHED: [(&str, u64); 59] = [
     ("healthy quorums that served alone", 90),
     ("minority nodes left unhealed", 12),
     ("minority nodes killed", PROBE),
@@ -58,6 +58,7 @@ const REACHED: [(&str, u64); 58] = [
     ("nodes that stopped on store corruption", 1),
     ("restarts after store corruption", 1),
     ("stores rebuilt", 30),
+    ("ends of logs lost", 8),
     ("nodes wiped", 25),
     ("wiped nodes that did not participate", 15),
     ("wiped first nodes without an initial cluster list", PROBE),

@@ -80,6 +80,9 @@ pub const KEEPS_WHOLE_STORES: &str = "a node discards its store only if it is co
 /// Corruption that stays accumulates, until a value has no good copy or a node cannot start.
 pub const REPAIRS_ITSELF: &str = "a scrub repairs corrupt values and a corrupt log";
 
+/// The lost end of a log is detected only up to the log's mark.
+pub const MARK_FOLLOWS_LOG: &str = "the mark of a log follows its end";
+
 /// Continuous backup resumes by itself after any outage of the bucket or of the cluster.
 pub const ARCHIVE_CATCHES_UP: &str = "the archive catches up after the faults";
 

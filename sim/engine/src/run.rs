@@ -277,6 +277,7 @@ async fn execute<S: Subject>(
     if let Err(violation) = liveness::check_core(&mut nemesis, &mut cluster, &mut last, &plan, &monitor).await {
         monitor.report(violation);
     }
+    let log_ends = cluster.log_ends();
     nemesis.heal(&mut cluster);
     let faults = std::mem::take(&mut nemesis.counts);
     for client in clients {
@@ -304,6 +305,7 @@ async fn execute<S: Subject>(
             cluster.kill_remote_clients();
         }
         cluster.check_self_repair().await;
+        cluster.check_log_marks(&log_ends).await;
         archived = cluster.await_archive().await;
     }
     let has_late_failure = cluster

@@ -14,7 +14,7 @@ use crate::client::SimClient;
 use crate::cluster::{SimCluster, SimMember};
 use crate::fault_model::ExitCause;
 use crate::nemesis::fill;
-use crate::plan::{NodeSetup, Place, Rot, RunPlan, Workload};
+use crate::plan::{NodeSetup, Place, Rot, RunPlan, TailLoss, Workload};
 use crate::platform::{FileClass, OperationKind, SimRuntime, Trap, TrapKind, global_now};
 use crate::subject::{OpStatus, Subject};
 use crate::text::{list, or_none};
@@ -83,6 +83,8 @@ pub enum Step {
     ReadSucceeds(u32),
     /// The node must have applied a cluster time of at least this many seconds.
     TimeIsPast(u32, u64),
+    /// A machine that is down loses the marked batch of its log, and everything after it.
+    LoseLogTail(u32, TailLoss),
 }
 
 /// A state that a scenario can wait for.
@@ -171,6 +173,9 @@ impl<S: Subject> ScenarioRunner<'_, S> {
             Step::CutOff(node) => self.cut_off(node),
             Step::Reconnect => self.cluster.world.network().heal_all(),
             Step::Damage(node, place) => self.corrupt(node, place)?,
+            Step::LoseLogTail(node, loss) => {
+                self.cluster.fault_model.lose_log_tail(&self.cluster.drives(), node, loss, 0)?;
+            }
             Step::Wipe(node) => {
                 allowed(self.cluster.fault_model.may_wipe(&self.cluster.drives(), node))?;
                 self.cluster.wipe(index(node));

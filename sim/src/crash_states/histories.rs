@@ -3,7 +3,7 @@
 
 use super::script::ScriptStep::{
     Abandon, Append, AppendNext, Apply, Batch, Blank, Bootstrap, BootstrapInFormerFile, Committed, DiesAfter, Idle,
-    Install, Membership, Purge, Restart, Rewrite, RewriteSome, Snapshot, SyncFails, Truncate, Upgrade, Vote,
+    Install, Marked, Membership, Purge, Restart, Rewrite, RewriteSome, Snapshot, SyncFails, Truncate, Upgrade, Vote,
 };
 use super::script::Shutdown::{Closed, Killed, PowerLost};
 use super::script::{CrashHistory, ScriptStep};
@@ -51,6 +51,11 @@ pub(crate) const ALL: &[CrashHistory] = &[
         "leader change",
         &[Vote(1, 1, true), Append(1, 0, 4, 60)],
         &[Vote(2, 2, true), Truncate(Some((1, 1))), Append(2, 2, 3, 60), Truncate(None), Append(3, 0, 2, 60), Idle],
+    ),
+    log(
+        "mark",
+        &[Vote(1, 1, true), Append(1, 0, 3, 60), Marked],
+        &[Truncate(Some((1, 0))), Append(2, 1, 2, 60), Marked, Append(2, 2, 3, 5000), Marked, Restart(Killed), Marked],
     ),
     log(
         "committed",

@@ -285,7 +285,8 @@ impl NodeStorage {
     }
 
     pub(crate) async fn close(&self) -> io::Result<()> {
-        self.log.close().await
+        self.log.close().await?;
+        self.log.close_mark().await
     }
 }
 

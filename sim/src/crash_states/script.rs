@@ -71,6 +71,8 @@ pub(crate) enum ScriptStep {
     BootstrapInFormerFile,
     /// Does nothing until the log has been sealed.
     Idle,
+    /// Does nothing until the log's mark has been updated.
+    Marked,
     /// Passes all of these to the log before its worker runs.
     Batch(&'static [ScriptStep]),
     /// Ends the process and starts the next.
@@ -285,6 +287,10 @@ impl ScriptDriver {
             ScriptStep::BootstrapInFormerFile => self.bootstrap(FORMER_FILE_NAME, true).await,
             ScriptStep::Idle => {
                 SimRuntime::sleep(Duration::from_millis(50)).await;
+                Ok(())
+            }
+            ScriptStep::Marked => {
+                SimRuntime::sleep(Duration::from_millis(1_100)).await;
                 Ok(())
             }
             ScriptStep::Batch(steps) => self.batch(steps),

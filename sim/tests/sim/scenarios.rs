@@ -4,6 +4,7 @@
 //! write fails the test, as does a cluster that does not heal after the last step. The steps are defined in
 //! [`quorate_sim::scenario`].
 use quorate_sim::plan::Place::{Identity, Log, Store};
+use quorate_sim::plan::TailLoss;
 use quorate_sim::scenario::AS_WRITTEN;
 use quorate_sim::scenario::NodeState::*;
 use quorate_sim::scenario::Step::{self, *};
@@ -151,6 +152,26 @@ fn a_node_with_a_corrupt_log_stays_out_until_it_is_replaced() {
         Replace(3);
         Until(3, Votes);
         Until(3, CaughtUp);
+    }
+}
+
+#[test]
+fn a_node_whose_log_has_lost_its_end_stays_out_until_it_is_replaced() {
+    for (end, loss) in [(Stop(3), TailLoss::Cut), (Kill(3), TailLoss::Zeroed), (PowerLoss(3), TailLoss::Deleted)] {
+        scenario! {
+            nodes: 3;
+            Write(1, 20);
+            Idle(2);
+            end;
+            LoseLogTail(3, loss);
+            Start(3);
+            Until(3, StaysOut);
+            Counted("starts that failed on corruption", 1);
+            Write(1, 5);
+            Replace(3);
+            Until(3, Votes);
+            Until(3, CaughtUp);
+        }
     }
 }
 

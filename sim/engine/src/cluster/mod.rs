@@ -9,6 +9,7 @@ mod existing_data;
 mod failed_log;
 mod foreign_machines;
 mod log_length;
+mod log_marks;
 mod operators;
 mod remote_clients;
 mod self_repair;

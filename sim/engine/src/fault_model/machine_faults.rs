@@ -62,6 +62,8 @@ pub(super) struct InjectedCorruption {
     pub(super) regions: BTreeSet<(PathBuf, u64)>,
     /// The content of these regions before the first injection.
     pub(super) intact: BTreeMap<(PathBuf, u64), Option<Vec<u8>>>,
+    /// The log has lost its end. What is left decides which segment the node reports.
+    pub(super) has_lost_tail: bool,
     /// Whether the node must fail to start.
     pub(super) must_detect: bool,
 }

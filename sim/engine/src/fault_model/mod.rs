@@ -9,6 +9,7 @@
 //!    replacement of the lost member is committed.
 //! 2. In a log only sealed data is corrupted: batches with a valid durable successor, or whose validity a later
 //!    segment's base confirms. Corruption in a batch without a successor is indistinguishable from a torn write.
+//!    Likewise, the end of a log is lost only together with the batch that its mark names.
 //! 3. Nothing is corrupted before all initial members belong to the cluster.
 //! 4. A node that has lost its disk lacks everything that it acknowledged, so it must stay out until the others admit
 //!    it under another id. No node relies on its new disk before that.
@@ -23,6 +24,7 @@
 //! Anything else is a violation, above all a report of corruption in intact data.
 
 mod copied_disks;
+mod log_tail;
 mod machine_faults;
 mod regions;
 mod stops;
@@ -45,6 +47,7 @@ use crate::plan::{Place, Rot};
 use crate::platform::{CorruptBytes, Drive, FileClass};
 use crate::text::list;
 
+pub(crate) use log_tail::durable_mark;
 pub use machine_faults::DiskOrigin;
 use machine_faults::{DataState, InjectedCorruption, MachineFaults};
 use regions::{FileRegion, corrupt_region, identity_files, sealed, store_files};
@@ -116,27 +119,15 @@ impl FaultModel {
     /// # Errors
     /// Why nothing was corrupted.
     pub fn corrupt(&self, drives: &[Drive], node: u32, place: Place, rot: Rot, pick: u64) -> Result<(), &'static str> {
-        let suppressed = |why| {
-            self.lock().count("corruptions skipped by the fault model");
-            Err(why)
-        };
         let drive = &drives[node as usize - 1];
-        if !self.is_cluster_bootstrapped(drives) {
-            return suppressed("the cluster is not bootstrapped yet");
-        }
-        if self.is_wiped(node) {
-            return suppressed("a wiped node has no durable state yet");
-        }
-        if !self.tolerates(drives, node) {
-            return suppressed("more than a minority would be corrupt");
-        }
+        self.check_corruptible(drives, node)?;
         let regions = match place {
             Place::Log | Place::RunningLog => sealed(drive),
             Place::Identity => identity_files(drive),
             Place::Store | Place::RunningStore => store_files(drive),
         };
         if regions.is_empty() {
-            return suppressed("no data is eligible for corruption");
+            return Err(self.skip_corruption("no data is eligible for corruption"));
         }
         let at = (pick % regions.len() as u64) as usize;
         let target = (regions[at].path.clone(), regions[at].start);
@@ -150,7 +141,7 @@ impl FaultModel {
         let mut ledger = self.lock();
         if changed.is_empty() {
             drop(ledger);
-            return suppressed("nothing changed");
+            return Err(self.skip_corruption("nothing changed"));
         }
         ledger.count("corruptions injected");
         if matches!(place, Place::Store | Place::RunningStore) {
@@ -163,9 +154,29 @@ impl FaultModel {
         // A second flip of the same bit undoes the first.
         let intact = injected.intact.entry(target.clone()).or_insert(intact);
         if intact.is_some() && *intact == regions[at].bytes(drive) && injected.regions.remove(&target) {
-            injected.must_detect &= !injected.regions.is_empty();
+            injected.must_detect &= !injected.regions.is_empty() || injected.has_lost_tail;
         }
         Ok(())
+    }
+
+    /// Checks rules 1, 3 and 4 for a corruption of this node's data.
+    fn check_corruptible(&self, drives: &[Drive], node: u32) -> Result<(), &'static str> {
+        if !self.is_cluster_bootstrapped(drives) {
+            return Err(self.skip_corruption("the cluster is not bootstrapped yet"));
+        }
+        if self.is_wiped(node) {
+            return Err(self.skip_corruption("a wiped node has no durable state yet"));
+        }
+        if !self.tolerates(drives, node) {
+            return Err(self.skip_corruption("more than a minority would be corrupt"));
+        }
+        Ok(())
+    }
+
+    /// Counts a corruption that is not injected, and returns the reason.
+    fn skip_corruption(&self, why: &'static str) -> &'static str {
+        self.lock().count("corruptions skipped by the fault model");
+        why
     }
 
     /// Whether a write of this node's store may be lost.
@@ -363,7 +374,7 @@ impl FaultModel {
                     .machine(node)
                     .log_corruption
                     .as_ref()
-                    .is_some_and(|done| done.regions.contains(&(path, damage.offset)))
+                    .is_some_and(|done| done.has_lost_tail || done.regions.contains(&(path, damage.offset)))
             }
             StartError::Log(OpenError::Identity { path, .. }) | StartError::Record { path, .. } => is_corrupt(path),
             // The store was rebuilt, and the new one is corrupt again.

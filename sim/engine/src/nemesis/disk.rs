@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{FaultEnd, Nemesis, crash, victim};
 use crate::cluster::SimCluster;
 use crate::fault_model::{DATA_DIR, has_cluster};
-use crate::plan::{DiskFault, Place, Rot};
+use crate::plan::{DiskFault, Place, Rot, TailLoss, Victim};
 use crate::platform::{FileClass, Trap, TrapKind, global_now};
 use crate::trace::Event;
 
@@ -132,6 +132,24 @@ pub(crate) fn fill(cluster: &mut SimCluster, index: usize, free_bytes: u64) {
     let reserve = || drive.content(&Path::new(DATA_DIR).join("reserve")).map_or(0, |content| content.len() as u64);
     let left = if drive.reserves_nothing() { reserve() } else { 0 };
     cluster.set_capacity(index, Some(drive.used_bytes() + left + free_bytes));
+}
+
+/// Crashes a node, and removes the end of its log.
+pub(super) fn lose_log_tail(
+    cluster: &mut SimCluster,
+    whose: Victim,
+    loss: TailLoss,
+    pick: u64,
+    power: bool,
+) -> Option<FaultEnd> {
+    if cluster.awaits_existing_data() {
+        return None;
+    }
+    let index = victim(cluster, whose);
+    let ending = crash(cluster, vec![index], power);
+    let node = cluster.members[index].machine.node();
+    trace_corruption(cluster, node, cluster.fault_model.lose_log_tail(&cluster.drives(), node, loss, pick));
+    Some(ending)
 }
 
 fn corrupt(cluster: &SimCluster, index: usize, place: Place, rot: Rot, pick: u64) {

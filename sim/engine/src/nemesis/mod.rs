@@ -234,6 +234,9 @@ impl<'a> Nemesis<'a> {
         record_delay(cluster, fault);
         let ending = match &fault.kind {
             FaultSpec::Disk(kind) => self.inject_disk(cluster, kind, fault.for_ms),
+            FaultSpec::LoseLogTail { victim, loss, pick, power } => {
+                disk::lose_log_tail(cluster, *victim, *loss, *pick, *power)
+            }
             FaultSpec::Member(kind) => inject_member(cluster, *kind, fault.for_ms),
             FaultSpec::Mistake(mistake) => self.inject_mistake(cluster, *mistake),
             FaultSpec::RemoteClient(client, kind) => remote_client::inject(cluster, *client, *kind),
@@ -485,7 +488,7 @@ fn inject(cluster: &mut SimCluster, fault: &TimedFault) -> Option<FaultEnd> {
         // These are handled elsewhere.
         FaultSpec::Disk(_) | FaultSpec::Clog(_) | FaultSpec::LateBytes(..) | FaultSpec::SlowCommand => None,
         FaultSpec::Member(_) | FaultSpec::Mistake(_) | FaultSpec::DelayedResponses(_) => None,
-        FaultSpec::RemoteClient(..) => None,
+        FaultSpec::RemoteClient(..) | FaultSpec::LoseLogTail { .. } => None,
     }
 }
 

@@ -170,7 +170,7 @@ impl TimedFault {
             return Err(field_error(field, format_args!("names a node twice ({})", self.kind)));
         }
         match &self.kind {
-            FaultSpec::Disk(_) | FaultSpec::DiskStall(_) if plan.setup.memory => {
+            kind if plan.setup.memory && kind.needs_disk() => {
                 Err(field_error(field, format_args!("an in-memory cluster has no disks ({})", self.kind)))
             }
             FaultSpec::Mistake(mistake) if plan.setup.memory && mistake.needs_disks() => {

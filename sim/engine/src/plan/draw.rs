@@ -3,7 +3,7 @@
 use super::choice::{in_a_burst, some_nodes, two_nodes, weighted};
 use super::{
     Core, FaultSpec, MemberFault, NodeSetup, RunPlan, TimedFault, Victim, Workload, bandwidth, clock, connection,
-    delayed_responses, disk, disk_speed, dns, first_node, incident, maintenance, member, mistake, short_log,
+    delayed_responses, disk, disk_speed, dns, first_node, incident, log_tail, maintenance, member, mistake, short_log,
     slow_command,
 };
 use crate::SplitMix;
@@ -35,7 +35,7 @@ impl RunPlan {
         let incident = incident::draw(&mut incident, nodes, heal_ms, &mut setup, &mut workload);
         let slow =
             disk_speed::draw(&mut SplitMix::labelled(seed, "disk speeds"), nodes, heal_ms, &mut setup, &mut workload);
-        let concerns: [(&str, DrawFaults); 8] = [
+        let concerns: [(&str, DrawFaults); 9] = [
             ("faults", draw_faults),
             ("disk faults", disk::draw),
             ("clock faults", clock::draw),
@@ -44,6 +44,7 @@ impl RunPlan {
             ("names", dns::draw),
             ("absences", draw_absence),
             ("slow commands", slow_command::draw),
+            ("log tails", log_tail::draw),
         ];
         let drawn = concerns
             .map(|(label, draw)| draw(&mut SplitMix::labelled(seed, label), nodes, heal_ms, &workload.bursts_ms));
@@ -58,7 +59,7 @@ impl RunPlan {
         faults.extend(members.faults);
         if setup.memory {
             // An in-memory cluster has no disks.
-            faults.retain(|fault| !matches!(fault.kind, FaultSpec::Disk(_) | FaultSpec::DiskStall(_)));
+            faults.retain(|fault| !fault.kind.needs_disk());
         }
         let mut bandwidth = SplitMix::labelled(seed, "bandwidth");
         faults.extend(bandwidth::draw(&mut bandwidth, nodes, heal_ms, &mut setup, &mut workload));

@@ -24,6 +24,7 @@ mod dns;
 mod draw;
 mod first_node;
 mod incident;
+mod log_tail;
 mod maintenance;
 mod member;
 mod mistake;
@@ -46,6 +47,7 @@ pub use clock::Clock;
 pub use core::{Core, PermanentFault};
 pub use degradation::{Condition, Degradation, LeaderLoss, Role};
 pub use disk::{DiskFault, Place, Rot};
+pub use log_tail::TailLoss;
 pub use maintenance::Maintenance;
 pub use member::MemberFault;
 pub(crate) use mistake::{DEAD_ADDRESS_DELAY_MS, DISPLACED_WITHIN_MS};
@@ -338,6 +340,17 @@ pub enum FaultSpec {
     DelayedResponses(Victim),
     /// A fault of this remote client, from 1. Only drawn for applications.
     RemoteClient(u32, ClientFault),
+    /// The node goes down, and its log loses its end, including the batch that its mark names.
+    LoseLogTail {
+        /// The node.
+        victim: Victim,
+        /// How the end is lost.
+        loss: TailLoss,
+        /// Selects the first lost block.
+        pick: u64,
+        /// Whether the node goes down by a power loss rather than a kill.
+        power: bool,
+    },
 }
 
 impl FaultSpec {
@@ -374,6 +387,7 @@ impl FaultSpec {
             Self::DiskStall(_) => "disk stall",
             Self::SlowCommand => slow_command::CLASS,
             Self::Disk(fault) => fault.class(),
+            Self::LoseLogTail { .. } => log_tail::CLASS,
             Self::Member(fault) => fault.class(),
             Self::Mistake(mistake) => mistake.class(),
             Self::RemoteClient(_, fault) => fault.class(),
@@ -402,6 +416,7 @@ impl FaultSpec {
             | Self::Pause(victim)
             | Self::DelayedResponses(victim)
             | Self::DiskStall(victim)
+            | Self::LoseLogTail { victim, .. }
             | Self::ClockStep(victim, _)
             | Self::ClockDrift(victim, _) => vec![*victim],
             Self::Disk(fault) => vec![fault.victim()],
@@ -417,6 +432,11 @@ impl FaultSpec {
             | Self::RemoteClient(..)
             | Self::OtherFuture(_) => vec![],
         }
+    }
+
+    /// Whether the fault is one of a disk, and so impossible in an in-memory cluster.
+    fn needs_disk(&self) -> bool {
+        matches!(self, Self::Disk(_) | Self::DiskStall(_) | Self::LoseLogTail { .. })
     }
 
     /// The nodes that the fault names by number.
@@ -465,7 +485,7 @@ pub fn fault_classes() -> Vec<&'static str> {
     classes.extend(dns::CLASSES);
     classes.extend(member::CLASSES);
     classes.extend(disk::CLASSES.iter().filter(|(_, most)| *most > 0).map(|(class, _)| *class));
-    classes.extend([disk::SLOW_SYNCS, slow_command::CLASS, delayed_responses::CLASS]);
+    classes.extend([disk::SLOW_SYNCS, log_tail::CLASS, slow_command::CLASS, delayed_responses::CLASS]);
     classes
 }
 
@@ -694,6 +714,10 @@ impl fmt::Display for FaultSpec {
             Self::DiskStall(victim) => write!(f, "disk of {victim} stalls"),
             Self::SlowCommand => f.write_str("the next command is slow on all nodes"),
             Self::Disk(fault) => fault.fmt(f),
+            Self::LoseLogTail { victim, loss, pick, power } => {
+                let crash = if *power { "power loss" } else { "kill" };
+                write!(f, "end of the log of {victim} is lost ({loss:?}), pick {pick:016x}, with a {crash}")
+            }
             Self::Member(fault) => fault.fmt(f),
             Self::Mistake(mistake) => mistake.fmt(f),
             Self::RemoteClient(client, fault) => fault.describe(*client, f),

@@ -16,8 +16,8 @@ use crate::property::{
     ALIVE, ALL_WRITES_COMPLETE, APPLICATION_INVARIANT, APPLICATION_RECOVERS, APPLICATION_WAITS, ARCHIVE_CATCHES_UP,
     COPIES_ARE_REJECTED, CORE_LIVENESS, CORRUPTION_IS_DETECTED, DEADLINES_COME, DELETES_OLD_STORES,
     ELECTIONS_ARE_BOUNDED, FAILED_REMOVAL_INVISIBLE, HEALTH_MATCHES_PROGRESS, KEEPS_WHOLE_STORES, LIVENESS,
-    NO_FORCED_SPLIT, NO_INTRUDERS, NO_PANIC, NO_SPONTANEOUS_STOP, ONE_IDENTITY, PRIORITY_IS_FOLLOWED, READINESS,
-    REPAIRS_ITSELF, REPLICAS_AGREE, SERVES_WITH_A_QUORUM, SLOW_IS_NOT_DOWN, STEADY, STOPS_IN_TIME,
+    MARK_FOLLOWS_LOG, NO_FORCED_SPLIT, NO_INTRUDERS, NO_PANIC, NO_SPONTANEOUS_STOP, ONE_IDENTITY, PRIORITY_IS_FOLLOWED,
+    READINESS, REPAIRS_ITSELF, REPLICAS_AGREE, SERVES_WITH_A_QUORUM, SLOW_IS_NOT_DOWN, STEADY, STOPS_IN_TIME,
     STOPS_WHEN_DISK_FAILS, STORE_COUNTS_ITS_ROWS, WIPED_STAYS_OUT,
 };
 
@@ -48,7 +48,7 @@ pub(super) fn property(name: &'static str) -> PropertyDoc {
     PROPERTIES.into_iter().find(|property| property.name == name).unwrap_or(other)
 }
 
-const PROPERTIES: [PropertyDoc; 56] = [
+const PROPERTIES: [PropertyDoc; 57] = [
     PropertyDoc {
         name: APPLICATION_INVARIANT,
         demands: "Every condition that the application passes to `Process::ensure` holds.",
@@ -277,6 +277,14 @@ const PROPERTIES: [PropertyDoc; 56] = [
                   and without a corrupt value that has a good copy.",
         broken: "The corruption is still on the disk. Look at whether the scrubber has found it, whether a peer has \
                  sent its copy, and whether a rewrite or a purge has followed.",
+        source: "the manual's table of faults",
+    },
+    PropertyDoc {
+        name: MARK_FOLLOWS_LOG,
+        demands: "After the faults have healed, the durable mark of a running node reaches the batches that were \
+                  durable when they healed.",
+        broken: "If the node lost those batches, it would start without them. Look at whether its mark is written \
+                 and synced, and whether a full disk or an error has ended the updates.",
         source: "the manual's table of faults",
     },
     PropertyDoc {

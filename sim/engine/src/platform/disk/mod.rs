@@ -338,6 +338,16 @@ impl Drive {
         self.lock().corrupt(global_now(), path, offset, how, seen)
     }
 
+    /// Durably truncates a file at `offset`, or zeroes it from there if it `keeps_len`. No process may be running.
+    pub(crate) fn lose_from(&self, path: &Path, offset: u64, keeps_len: bool) {
+        self.lock().lose_from(global_now(), path, offset, keeps_len);
+    }
+
+    /// Durably removes a file. No process may be running.
+    pub(crate) fn lose_file(&self, path: &Path) {
+        self.lock().lose_file(global_now(), path);
+    }
+
     /// Drops clean pages from the cache.
     pub fn evict(&self) {
         self.lock().evict(global_now());

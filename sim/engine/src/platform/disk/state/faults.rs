@@ -9,7 +9,7 @@ use quorate_core::disk::Wake;
 use super::super::medium::{FileChange, FileContent};
 use super::super::points::{CRASH_POINTS, CrashPoint, DiskOperation, FileClass, OperationKind};
 use super::super::{CorruptBytes, Corruption, DiskProfile};
-use super::{DiskAction, DiskState, EntryChange, Inode, SimDir};
+use super::{DiskAction, DiskState, EntryChange, Inode, SimDir, split};
 
 /// A fault that waits for an operation of some kind.
 #[derive(Clone, Debug)]
@@ -405,6 +405,29 @@ impl DiskState {
         });
         self.event(now, "disk corruption", &path.to_string_lossy(), [*first, len], how.name().as_bytes());
         changed
+    }
+
+    pub(in super::super) fn lose_from(&mut self, now: u64, path: &Path, offset: u64, keeps_len: bool) {
+        let inode = self.find(path).expect("the file exists");
+        let mut content = inode.content();
+        let len = content.cache.len;
+        content.change(FileChange::SetLen(offset.min(len)));
+        if keeps_len {
+            content.change(FileChange::SetLen(len));
+        }
+        content.sync();
+        drop(content);
+        self.event(now, "disk corruption", &path.to_string_lossy(), [offset, len.saturating_sub(offset)], b"lost");
+    }
+
+    pub(in super::super) fn lose_file(&mut self, now: u64, path: &Path) {
+        let inode = self.find(path).expect("the file exists");
+        let len = inode.content().cache.len;
+        let (dir, name) = split(path).expect("the file exists");
+        let dir = self.dirs.get_mut(dir).expect("the file exists");
+        dir.change(EntryChange::Remove { name, inode });
+        dir.sync();
+        self.event(now, "disk corruption", &path.to_string_lossy(), [0, len], b"lost");
     }
 
     /// How much of `len` bytes one read returns.
