@@ -31,7 +31,8 @@ pub(super) fn check_addresses(tls: &PeerTls, addrs: &[String]) -> Result<(), Str
 /// The remote certificate must be valid for the host in `name`, whichever address that resolved to.
 pub(super) async fn dial(tls: &PeerTls, name: &str, socket: PeerSocket) -> io::Result<(PeerRead, PeerWrite)> {
     let name = server_name(name).map_err(|error| denied(error.to_string()))?;
-    let connected = TlsConnector::from(tls.client_config()).connect(name, socket).await;
+    let (config, changes) = tls.client_config();
+    let connected = TlsConnector::from(config).connect(name, socket).await;
     let stream = connected.map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
             denied("it closed the connection in the TLS handshake: it is stopping, busy, or a release without TLS")
@@ -40,11 +41,12 @@ pub(super) async fn dial(tls: &PeerTls, name: &str, socket: PeerSocket) -> io::R
     })?;
     let stream = TlsStream::from(stream);
     let certificate = certificate_of(&stream)?;
-    Ok(tls_halves(stream, certificate, tls))
+    Ok(tls_halves(stream, certificate, changes, tls))
 }
 
 pub(super) async fn accept(tls: &PeerTls, socket: PeerSocket) -> io::Result<(PeerRead, PeerWrite)> {
-    let mut stream = match TlsAcceptor::from(tls.server_config()).accept(socket).into_fallible().await {
+    let (config, changes) = tls.server_config();
+    let mut stream = match TlsAcceptor::from(config).accept(socket).into_fallible().await {
         Ok(stream) => TlsStream::from(stream),
         Err((error, mut socket)) => {
             linger(&mut socket).await;
@@ -60,7 +62,7 @@ pub(super) async fn accept(tls: &PeerTls, socket: PeerSocket) -> io::Result<(Pee
         );
         return Err(reject(&mut stream, &why).await);
     }
-    Ok(tls_halves(stream, certificate, tls))
+    Ok(tls_halves(stream, certificate, changes, tls))
 }
 
 fn certificate_of(stream: &TlsStream<PeerSocket>) -> io::Result<Certificate> {

@@ -14,33 +14,42 @@ use tokio_rustls::TlsStream;
 use super::{PeerRead, PeerReadKind, PeerSocket, PeerWrite, PeerWriteKind, write_coalesced};
 use crate::platform::net::PeerCredential;
 use crate::sync::lock;
-use crate::tokio::tls::{Certificate, PeerTls, host_of};
+use crate::tokio::tls::{Certificate, PeerTls, RemoteTrust, TrustChanges, host_of};
 
 #[derive(Debug)]
 pub(super) struct TlsReadHalf {
     stream: SharedTlsStream,
     pub(super) certificate: Arc<Certificate>,
+    trust: RemoteTrust,
     tls: PeerTls,
 }
 
 #[derive(Debug)]
-pub(super) struct TlsWriteHalf(SharedTlsStream);
+pub(super) struct TlsWriteHalf {
+    stream: SharedTlsStream,
+    trust: RemoteTrust,
+}
 
 /// `cert` is the certificate of the remote end.
 pub(in crate::tokio) fn tls_halves(
     mut stream: TlsStream<PeerSocket>,
     cert: Certificate,
+    changes: TrustChanges,
     tls: &PeerTls,
 ) -> (PeerRead, PeerWrite) {
     stream.get_mut().0.bytes_left = None;
+    let trust = changes.follow(stream.get_ref().1).expect("the remote end has a certificate");
     let stream = SharedTlsStream(Arc::new(Mutex::new(stream)));
-    let read = TlsReadHalf { stream: stream.clone(), certificate: Arc::new(cert), tls: tls.clone() };
-    (PeerRead(PeerReadKind::Tls(read)), PeerWrite(PeerWriteKind::Tls(TlsWriteHalf(stream))))
+    let read =
+        TlsReadHalf { stream: stream.clone(), certificate: Arc::new(cert), trust: trust.clone(), tls: tls.clone() };
+    (PeerRead(PeerReadKind::Tls(read)), PeerWrite(PeerWriteKind::Tls(TlsWriteHalf { stream, trust })))
 }
 
 impl TlsReadHalf {
     pub(super) async fn read(&mut self, buf: &mut BytesMut) -> io::Result<usize> {
-        match self.stream.read_buf(buf).await {
+        let read = self.stream.read_buf(buf).await;
+        check_trust(&mut self.trust)?;
+        match read {
             // A killed process sends no `close_notify`. Frames are length-prefixed, so truncation is still detected.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
             read => read.map_err(|error| self.tls.explained(error)),
@@ -50,15 +59,22 @@ impl TlsReadHalf {
 
 impl TlsWriteHalf {
     pub(super) async fn write(&mut self, data: Vec<Bytes>) -> io::Result<()> {
-        write_coalesced(&mut self.0, data).await?;
-        self.0.flush().await
+        check_trust(&mut self.trust)?;
+        write_coalesced(&mut self.stream, data).await?;
+        self.stream.flush().await
     }
+}
+
+/// Ends the connection of a peer that is no longer trusted. It is not a rejection: the peer may have a new certificate
+/// by now, and the next handshake decides.
+fn check_trust(trust: &mut RemoteTrust) -> io::Result<()> {
+    trust.check().map_err(|why| io::Error::new(io::ErrorKind::ConnectionAborted, why.to_string()))
 }
 
 impl Drop for TlsWriteHalf {
     /// Shuts down the write direction, like a plain half, although the read half keeps the socket.
     fn drop(&mut self) {
-        let mut stream = lock(&self.0.0);
+        let mut stream = lock(&self.stream.0);
         if Pin::new(&mut *stream).poll_shutdown(&mut Context::from_waker(Waker::noop())).is_pending() {
             // The socket may already be closed.
             let _ = SockRef::from(stream.get_ref().0.write.as_ref()).shutdown(Shutdown::Write);

@@ -47,6 +47,9 @@ pub(super) struct CertChain<'a> {
     pub(super) now: UnixTime,
 }
 
+/// A further condition for the CA of the bundle in which a path ends. The error continues a sentence about that CA.
+pub(super) type CaCheck<'a> = &'a dyn Fn(&X509Certificate<'_>) -> Result<(), String>;
+
 impl Anchors {
     /// Parses a PEM bundle. Skips certificates that cannot be parsed, because system bundles contain some.
     pub(super) fn parse(path: &Path, bytes: &[u8], provider: Arc<CryptoProvider>) -> Result<Self, TlsError> {
@@ -64,7 +67,7 @@ impl Anchors {
 
     /// Checks everything but the host name, and returns the leaf. An error for which rustls has no variant is
     /// [`CertificateError::Other`] with a [`TlsError`], whose text continues "the certificate".
-    pub(super) fn verify(&self, chain: CertChain<'_>) -> Result<Certificate, CertificateError> {
+    pub(super) fn verify(&self, chain: CertChain<'_>, check_ca: CaCheck<'_>) -> Result<Certificate, CertificateError> {
         let parsed = profile::parse(chain.leaf).map_err(rejected)?;
         let certificate = check_leaf(&parsed, chain)?;
         for intermediate in chain.intermediates {
@@ -72,12 +75,17 @@ impl Anchors {
         }
         if !self.anchors.iter().any(|anchor| anchor.der[..] == chain.leaf[..]) {
             profile::check_policies(&parsed).map_err(rejected)?;
-            self.verify_path(&parsed, chain)?;
+            self.verify_path(&parsed, chain, check_ca)?;
         }
         Ok(certificate)
     }
 
-    fn verify_path(&self, parsed: &X509Certificate<'_>, chain: CertChain<'_>) -> Result<(), CertificateError> {
+    fn verify_path(
+        &self,
+        parsed: &X509Certificate<'_>,
+        chain: CertChain<'_>,
+        check_ca: CaCheck<'_>,
+    ) -> Result<(), CertificateError> {
         let leaf = NormalizedLeaf::new(chain.leaf).ok_or(CertificateError::BadEncoding)?;
         let end_entity = EndEntityCert::try_from(&leaf.der).map_err(path_error)?;
         let algorithms: Vec<_> =
@@ -90,7 +98,7 @@ impl Anchors {
         let check = |path: &VerifiedPath<'_>| {
             let found = roots.iter().zip(&self.anchors).find(|(root, _)| std::ptr::eq(*root, path.anchor()));
             let (_, anchor) = found.ok_or(webpki::Error::UnknownIssuer)?;
-            self.check_issuers(parsed, path, anchor, chain).map_err(|why| {
+            self.check_issuers(parsed, path, anchor, chain, check_ca).map_err(|why| {
                 first_fault.get_or_init(|| why);
                 webpki::Error::UnknownIssuer
             })
@@ -108,6 +116,7 @@ impl Anchors {
         path: &VerifiedPath<'_>,
         anchor: &Anchor,
         chain: CertChain<'_>,
+        check_ca: CaCheck<'_>,
     ) -> Result<(), String> {
         for (below, intermediate) in path.intermediate_certificates().enumerate() {
             let der = intermediate.der();
@@ -121,6 +130,7 @@ impl Anchors {
             if is_same_entity(leaf, &issuer) {
                 return Err("is another issue of the same certificate: add this one to the file".to_owned());
             }
+            check_ca(&issuer)?;
             check_issuer(&issuer, path.intermediate_certificates().count(), chain)
         };
         check_anchor().map_err(|why| self.blame(anchor, &why))

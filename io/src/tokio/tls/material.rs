@@ -110,7 +110,7 @@ impl TlsIdentity {
 
     /// Checks that an endpoint that trusts these CAs accepts the certificate.
     pub(super) fn verify(&self, trust: &Anchors) -> Result<(), TlsError> {
-        let Err(error) = trust.verify(self.chain()) else { return Ok(()) };
+        let Err(error) = trust.verify(self.chain(), &|_| Ok(())) else { return Ok(()) };
         let why = explain::certificate_error(&error, Some(&trust.path));
         let is_untrusted = matches!(error, CertificateError::UnknownIssuer | CertificateError::BadSignature);
         Err(invalid(&self.path, if is_untrusted { format!("(issuer {}) {why}", self.certificate.issuer) } else { why }))

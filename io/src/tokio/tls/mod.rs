@@ -1,7 +1,8 @@
 //! TLS from PEM files: loading, validation, hot reload, and readable error messages.
 //!
-//! Each connection takes the current configuration, so changed files affect only new connections. Sessions are never
-//! resumed: every connection presents a certificate, which is checked against the current CAs and time.
+//! Each new connection takes the current configuration. Sessions are never resumed: every connection presents a
+//! certificate, which is checked against the current CAs and time. Established connections follow later changes of the
+//! CAs and the revocation lists with a [`RemoteTrust`].
 
 mod algorithms;
 mod allowed;
@@ -19,6 +20,7 @@ mod profile;
 mod reload;
 mod revocation;
 mod server;
+mod trust;
 mod verifier;
 
 pub use certificate::{Certificate, date};
@@ -27,6 +29,7 @@ pub use error::TlsError;
 pub use material::{TlsStatus, check};
 pub use policy::TlsPolicy;
 pub use server::{ClientCerts, ServerTls};
+pub use trust::{RemoteTrust, TrustChanges};
 
 pub(super) use certificate::host_of;
 pub(super) use peer::PeerTls;

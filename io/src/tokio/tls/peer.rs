@@ -6,12 +6,14 @@ use std::sync::Arc;
 use rustls::{ClientConfig, ServerConfig};
 
 use super::allowed::AllowedNames;
+use super::anchors::TlsRole;
 use super::certificate::Certificate;
 use super::error::TlsError;
 use super::material::CertUsage;
 use super::policy::TlsPolicy;
 use super::reload::{TlsPaths, TlsReloader};
 use super::server::ClientCerts;
+use super::trust::TrustChanges;
 use super::{client, server};
 use crate::platform::security::TlsFiles;
 
@@ -57,12 +59,16 @@ impl PeerTls {
         Ok(Self { own, peer_client: Some(peer_client), dials_as_client })
     }
 
-    pub(crate) fn server_config(&self) -> Arc<ServerConfig> {
-        self.own.get().server
+    /// The configuration for accepting one connection, and the changes after it.
+    pub(crate) fn server_config(&self) -> (Arc<ServerConfig>, TrustChanges) {
+        let changes = self.own.trust_changes(TlsRole::Client);
+        (self.own.get().server, changes)
     }
 
-    pub(crate) fn client_config(&self) -> Arc<ClientConfig> {
-        self.dialling().get().client
+    /// The same for dialling.
+    pub(crate) fn client_config(&self) -> (Arc<ClientConfig>, TrustChanges) {
+        let changes = self.dialling().trust_changes(TlsRole::Server);
+        (self.dialling().get().client, changes)
     }
 
     /// The certificate that a dialling peer sees.

@@ -5,6 +5,7 @@
 //! the CAs are loaded independently, so an invalid pair does not keep an old CA trusted. An invalid file leaves
 //! its last valid content in use, except for the revocation lists: then all certificates are rejected.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::fmt;
 use std::io;
@@ -14,14 +15,17 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use tokio::sync::watch;
+
 use super::allowed::AllowedNames;
-use super::anchors::Anchors;
+use super::anchors::{Anchors, TlsRole};
 use super::certificate::{date, now};
 use super::error::TlsError;
 use super::explain;
 use super::material::{CertUsage, TlsIdentity, TlsMaterial, TlsStatus, provider};
 use super::pem::read_file;
 use super::revocation::{self, Revocations};
+use super::trust::TrustChanges;
 use crate::platform::security::TlsFiles;
 use crate::sync::lock;
 
@@ -58,6 +62,8 @@ struct ReloaderState<T> {
     /// The file contents of the material in use. Locked throughout a reload.
     active: Mutex<TlsContents>,
     current: Mutex<CurrentTls<T>>,
+    /// The material as of the last change of the CAs or the revocation lists.
+    trust: watch::Sender<Arc<TlsMaterial>>,
 }
 
 struct CurrentTls<T> {
@@ -124,8 +130,10 @@ impl<T: Clone + Send + 'static> TlsReloader<T> {
             revocations: paths.revocations(&contents)?,
             allowed: paths.allowed.clone(),
         });
+        let trust = watch::Sender::new(material.clone());
         let current = Mutex::new(CurrentTls { built: build(&material)?, material, problem: None });
-        let shared = Arc::new(ReloaderState { paths, build: Box::new(build), active: Mutex::new(contents), current });
+        let shared =
+            Arc::new(ReloaderState { paths, build: Box::new(build), active: Mutex::new(contents), current, trust });
         let (used, unused) = mpsc::channel();
         let reloader = shared.clone();
         let span = tracing::Span::current();
@@ -141,6 +149,11 @@ impl<T: Clone + Send + 'static> TlsReloader<T> {
 
     pub(super) fn material(&self) -> Arc<TlsMaterial> {
         lock(&self.shared.current).material.clone()
+    }
+
+    /// For a connection whose remote end has this role.
+    pub(super) fn trust_changes(&self, role: TlsRole) -> TrustChanges {
+        TrustChanges { material: self.shared.trust.subscribe(), role }
     }
 
     pub(super) fn loaded(&self) -> TlsStatus {
@@ -222,10 +235,14 @@ impl<T> ReloaderState<T> {
             match (self.build)(&material) {
                 Ok(built) => {
                     self.log_change(&material, active, &next);
+                    let is_trust_changed = next.trusted_ca != active.trusted_ca || next.crl != active.crl;
                     *active = next;
                     let mut current = lock(&self.current);
                     current.material = Arc::new(material);
                     current.built = built;
+                    if is_trust_changed {
+                        self.trust.send_replace(current.material.clone());
+                    }
                 }
                 Err(error) => problem = Some(error),
             }
@@ -250,7 +267,8 @@ impl<T> ReloaderState<T> {
         }
         match material.revocations.as_deref().filter(|_| new.crl != old.crl) {
             Some(Revocations::Listed { path, serials }) => {
-                tracing::info!(count = serials.len(), "rejects the certificates that {} now revokes", path.display());
+                let count: usize = serials.values().map(BTreeSet::len).sum();
+                tracing::info!(count, "rejects the certificates that {} now revokes", path.display());
             }
             Some(Revocations::Unknown(error)) => {
                 tracing::error!("all certificates are rejected until the revocation list is valid again: {error}");

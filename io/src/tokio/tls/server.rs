@@ -7,10 +7,12 @@ use rustls::ServerConfig;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 
+use super::anchors::TlsRole;
 use super::error::TlsError;
 use super::material::{CertUsage, TlsMaterial, TlsStatus};
 use super::policy::TlsPolicy;
 use super::reload::{TlsPaths, TlsReloader};
+use super::trust::TrustChanges;
 use super::verifier::Verifier;
 use crate::platform::security::TlsFiles;
 
@@ -56,6 +58,11 @@ impl ServerTls {
     /// The current configuration, for one connection. Reads no file.
     pub fn config(&self) -> Arc<ServerConfig> {
         self.0.get()
+    }
+
+    /// The changes that can end the trust in a client. Call it before [`config`](Self::config).
+    pub fn trust_changes(&self) -> TrustChanges {
+        self.0.trust_changes(TlsRole::Client)
     }
 
     /// The TLS material in use.

@@ -7,6 +7,7 @@ use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use x509_parser::certificate::X509Certificate;
 
 use super::allowed::AllowedNames;
 use super::anchors::{Anchors, CertChain, TlsRole, rejected};
@@ -44,8 +45,11 @@ impl Verifier {
         Self { is_optional: self.allowed.allows_all(), ..self }
     }
 
-    fn verify(&self, chain: CertChain<'_>) -> Result<Certificate, CertificateError> {
-        let certificate = self.anchors.verify(chain)?;
+    /// Checks everything but the host name, and returns the leaf.
+    pub(super) fn verify(&self, chain: CertChain<'_>) -> Result<Certificate, CertificateError> {
+        let check_ca =
+            |ca: &X509Certificate<'_>| self.revocations.as_ref().map_or(Ok(()), |it| it.check_trusted_ca(ca));
+        let certificate = self.anchors.verify(chain, &check_ca)?;
         if let Some(revocations) = &self.revocations {
             revocations.check(chain).map_err(rejected)?;
         }

@@ -65,6 +65,25 @@ fn revocation_applies_to_intermediate_cas_and_pinned_certificates() {
 }
 
 #[test]
+fn revocation_applies_to_a_trusted_intermediate_ca_but_not_to_a_namesake_of_its_serial() {
+    let dir = TempDir::new().unwrap();
+    let with_serial = |name, parent| Ca::with(dir.path(), name, parent, |it| it.serial_number = Some(1.into()));
+    let root = with_serial("root", None);
+    let other_root = with_serial("other-root", None);
+    let revoked = with_serial("revoked", Some(&root));
+    let good = with_serial("good", Some(&other_root));
+    let trusted = bundle(&dir.path().join("trusted"), &[&root.path, &revoked.path, &good.path]);
+    let crl = dir.path().join("crl");
+    fs::write(&crl, root.revocation_list(&[&revoked.path]).der()).unwrap();
+    let listener = ServerTls::load(&root.node("n1").trust(trusted).revoke(crl), ClientCerts::Required, &[]).unwrap();
+    run(async {
+        fails_with(verdict(&listener, &root, &revoked.client("a")).await, &["CN=revoked", "is revoked"]);
+        assert_eq!(verdict(&listener, &root, &root.client("b")).await, Ok(()));
+        assert_eq!(verdict(&listener, &root, &good.client("c")).await, Ok(()));
+    });
+}
+
+#[test]
 fn invalid_revocation_list_rejects_everybody_until_it_is_repaired() {
     let dir = TempDir::new().unwrap();
     let ca = Ca::new(dir.path(), "ca");
@@ -144,6 +163,31 @@ fn peer_is_revoked_without_a_restart() {
 
         let config = NodeConfig::local_cluster(2).unwrap().remove(0).peer_tls(newcomer.clone().revoke(&crl));
         fails_with(Node::start(config, Pairs).await.map(drop), &["the certificate is revoked"]);
+    });
+}
+
+#[test]
+fn a_connected_member_is_cut_off_when_it_is_revoked() {
+    let dir = TempDir::new().unwrap();
+    let ca = Ca::new(dir.path(), "ca");
+    let crl = dir.path().join("crl");
+    fs::write(&crl, ca.revocation_list(&[]).der()).unwrap();
+    let outcast = ca.node("n3");
+    // The revoked member does not read the list, so it ends no connection itself.
+    let files = [ca.node("n1").revoke(&crl), ca.node("n2").revoke(&crl), outcast.clone()];
+    run(async {
+        let configs = NodeConfig::local_cluster(3).unwrap();
+        let nodes = cluster(configs.into_iter().zip(files).map(|(config, files)| config.peer_tls(files))).await;
+        nodes[2].write("key before".into()).await.unwrap();
+        fs::write(&crl, ca.revocation_list(&[&outcast.cert]).der()).unwrap();
+        let is_cut_off = || nodes[..2].iter().all(|node| node.cluster().unreachable.contains_key(&nodes[2].node_id()));
+        until("both have lost it", async || is_cut_off()).await;
+        for node in &nodes[..2] {
+            node.write("key after".into()).await.unwrap();
+        }
+        let applied = |n: usize| nodes[n].metrics().applied_index;
+        assert!(applied(2) < applied(0).max(applied(1)));
+        stop(nodes).await;
     });
 }
 

@@ -14,15 +14,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate::inside::lock;
-use quorate::inside::tls::{Certificate, ServerTls};
+use quorate::inside::tls::{Certificate, RemoteTrust, ServerTls};
 use rustls::server::Acceptor;
 use tokio::io::{AsyncWriteExt, copy, sink};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
+use super::connection::{CloseMode, ConnState};
 use super::per_ip::IpState;
 use super::socket::ClientSocket;
 
@@ -34,6 +35,9 @@ const CPU_PERMITS: usize = 4;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a rejected client may keep sending. After an immediate close, it might not learn the reason.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a connection stays open after its certificate has lost its trust. When a CA is replaced, honest clients get
+/// their responses meanwhile, and connect again with their new certificates.
+const DISTRUST_GRACE: Duration = Duration::from_secs(1);
 /// The most encrypted bytes buffered for a client, in addition to those in its socket.
 const UNSENT_BYTES_MAX: usize = 32 << 10;
 /// The first byte from every TLS client.
@@ -100,7 +104,7 @@ impl HandshakeLimiter {
             Ok(Err(failure)) => failure,
             Err(_) => TlsFailure(format!("the handshake has not ended within {} s", HANDSHAKE_TIMEOUT.as_secs()), None),
         };
-        self.log(from, why);
+        self.log(from, "the TLS handshake of a client has failed", why);
         let mut tcp = tcp?;
         tcp.shutdown().await.ok()?;
         // The connection closes regardless of the result.
@@ -123,6 +127,7 @@ impl HandshakeLimiter {
         };
         let hello = LazyConfigAcceptor::new(Acceptor::default(), tcp).await;
         let hello = hello.map_err(|error| TlsFailure(explain(error), None))?;
+        let changes = tls.files.trust_changes();
         let rest = {
             let _cpu_permits = (per_ip.cpu_permits.acquire().await, self.cpu_permits.acquire().await);
             tokio::task::yield_now().await;
@@ -131,10 +136,28 @@ impl HandshakeLimiter {
         };
         let stream = rest.into_fallible().await.map_err(|(error, tcp)| TlsFailure(explain(error), Some(tcp)))?;
         let certificate_name = tls.client_name(&stream).map_err(|why| TlsFailure(why, None))?;
-        Ok(ClientSocket::tls(stream, certificate_name))
+        let trust = changes.follow(stream.get_ref().1);
+        Ok(ClientSocket::tls(stream, certificate_name, trust))
     }
 
-    fn log(&self, client: SocketAddr, why: String) {
+    /// Closes a connection when its client's certificate is revoked, or its CA is no longer trusted.
+    pub(super) async fn close_when_distrusted(&self, mut trust: RemoteTrust, connection: &ConnState, from: SocketAddr) {
+        let why = loop {
+            trust.changed().await;
+            // Every connection verifies its certificate now, which costs as much as in a handshake.
+            let _cpu_permit = self.cpu_permits.acquire().await;
+            tokio::task::yield_now().await;
+            if let Err(why) = trust.check() {
+                break why.to_string();
+            }
+        };
+        self.log(from, "closing the connection of a client that is no longer trusted", why);
+        connection.close(CloseMode::Drain);
+        sleep(DISTRUST_GRACE).await;
+        connection.close(CloseMode::Abort);
+    }
+
+    fn log(&self, client: SocketAddr, what: &str, why: String) {
         let mut failures = lock(&self.failures);
         if failures.since.elapsed() >= LOG_INTERVAL {
             failures.since = Instant::now();
@@ -145,7 +168,7 @@ impl HandshakeLimiter {
             return;
         }
         let unlogged_before = std::mem::take(&mut failures.unlogged);
-        tracing::warn!(%client, why, unlogged_before, "the TLS handshake of a client has failed");
+        tracing::warn!(%client, why, unlogged_before, "{what}");
         failures.reasons.insert(why);
     }
 }

@@ -194,11 +194,19 @@ impl HttpServer {
         hosts: Arc<HostPolicy>,
         routes: impl Fn() -> Routes,
     ) {
+        // A task of its own, so that requests do not poll it. It ends with the connection.
+        let mut trust_task = None;
         let socket = async {
-            match &tls {
-                Some(tls) => self.handshakes.accept(tls, tcp, permit.address, permit.connection.per_ip()).await,
-                None => Some(ClientSocket::plain(tcp)),
+            let Some(tls) = &tls else { return Some(ClientSocket::plain(tcp)) };
+            let from = permit.address;
+            let mut socket = self.handshakes.accept(tls, tcp, from, permit.connection.per_ip()).await?;
+            if let Some(trust) = socket.trust.take() {
+                let server = self.clone();
+                let connection = permit.connection.clone();
+                let follow = async move { server.handshakes.close_when_distrusted(trust, &connection, from).await };
+                trust_task.insert(JoinSet::new()).spawn(follow);
             }
+            Some(socket)
         };
         self.serve_socket(socket, &permit, &hosts, routes).await;
     }

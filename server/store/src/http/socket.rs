@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use quorate::inside::tls::RemoteTrust;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -27,6 +28,8 @@ pub(super) struct ClientSocket {
     has_ended: bool,
     /// The user that the client's certificate names.
     pub(super) certificate_name: Option<Arc<str>>,
+    /// Set if the client has presented a certificate.
+    pub(super) trust: Option<RemoteTrust>,
 }
 
 #[derive(Debug)]
@@ -38,19 +41,23 @@ enum SocketLayer {
 
 impl ClientSocket {
     pub(super) fn plain(stream: TcpStream) -> Self {
-        Self::new(SocketLayer::Plain(stream), None)
+        Self::new(SocketLayer::Plain(stream))
     }
 
-    pub(super) fn tls(stream: TlsStream<TcpStream>, certificate_name: Option<Arc<str>>) -> Self {
-        Self::new(SocketLayer::Tls(Box::new(stream)), certificate_name)
+    pub(super) fn tls(
+        stream: TlsStream<TcpStream>,
+        certificate_name: Option<Arc<str>>,
+        trust: Option<RemoteTrust>,
+    ) -> Self {
+        Self { certificate_name, trust, ..Self::new(SocketLayer::Tls(Box::new(stream))) }
     }
 
     pub(super) fn other(stream: Box<dyn ByteStream>) -> Self {
-        Self::new(SocketLayer::Other(stream), None)
+        Self::new(SocketLayer::Other(stream))
     }
 
-    fn new(layer: SocketLayer, certificate_name: Option<Arc<str>>) -> Self {
-        Self { layer, peeked: Vec::new(), has_ended: false, certificate_name }
+    fn new(layer: SocketLayer) -> Self {
+        Self { layer, peeked: Vec::new(), has_ended: false, certificate_name: None, trust: None }
     }
 
     /// The underlying TCP stream, if there is one.

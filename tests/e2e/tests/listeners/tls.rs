@@ -1,7 +1,7 @@
 //! TLS, tested with curl and rustls.
 
 use std::fs;
-use std::io::{BufReader, Read, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::Shutdown;
 use std::path::Path;
 use std::process::Command;
@@ -13,7 +13,7 @@ use e2e::http::{self, Response};
 use e2e::{DEADLINE, Process, Signal, TestDir, eventually, free_port, output, quorate};
 
 use super::authority::{TestCa, TlsNode, wait_ready};
-use super::client::{config, connect, document, handshake, send, tcp};
+use super::client::{Stream, config, connect, document, handshake, send, tcp};
 
 /// Runs curl, and returns stdout, or stderr as the error. Paths are relative to `dir`.
 fn curl(dir: &Path, port: u16, path: &str, flags: &str) -> Result<String, String> {
@@ -127,6 +127,69 @@ fn client_certificate_is_revoked_without_a_restart() {
     eventually("the reason", DEADLINE, || if node.log().contains("is revoked") { Ok(()) } else { Err(node.log()) });
 }
 
+/// Starts a watch of all keys, and reads its first message.
+fn start_watch(mut stream: Box<dyn Stream>) -> BufReader<Box<dyn Stream>> {
+    stream.write_all(&http::request("GET", "/watch", None)).expect("it is connected");
+    let mut watch = BufReader::new(stream);
+    assert!(receives(&mut watch, "watching"));
+    watch
+}
+
+/// Whether a line with this text arrives before the connection ends.
+fn receives(watch: &mut impl BufRead, text: &str) -> bool {
+    let started = Instant::now();
+    for line in watch.lines() {
+        // A watch that stays open keeps sending its progress.
+        assert!(started.elapsed() < DEADLINE, "the connection is still open");
+        match line {
+            Ok(line) if line.contains(text) => return true,
+            Ok(_) => {}
+            Err(error) if error.kind() == ErrorKind::WouldBlock => panic!("the connection is open, and silent"),
+            Err(_) => break,
+        }
+    }
+    false
+}
+
+#[test]
+fn connections_end_when_their_certificate_is_revoked_or_their_ca_removed() {
+    let lists = TestDir::new("tls-close-file");
+    let crl = lists.path().join("crl.pem");
+    fs::write(&crl, TestCa::new("other").revocation_list(&[])).expect("the directory is writable");
+    let mut node =
+        TlsNode::start("tls-close", &["--client-cert-auth", &format!("--client-crl-file={}", crl.display())]);
+    let leaked = TestCa::new("leaked");
+    let ca_file = node.dir.join("ca.pem");
+    fs::write(&ca_file, node.authority.pem() + &leaked.pem()).expect("the directory is writable");
+    let port = node.port;
+    let open = |issuer: &TestCa, name: &str| {
+        let config = config(&node.authority.pem(), Some(&issuer.issue(name, 2999)));
+        eventually(name, DEADLINE, || {
+            let mut stream = connect(1, port, Some(&config)).map_err(|error| error.to_string())?;
+            send(&mut stream, "GET", "/livez", None).map_err(|error| error.to_string())?;
+            Ok(stream)
+        })
+    };
+    let mut of_leaked_ca = start_watch(open(&leaked, "eve"));
+    let mut revoked_watch = start_watch(open(&node.authority, "bob"));
+    let mut revoked_idle = BufReader::new(open(&node.authority, "bob"));
+    let mut good_watch = start_watch(open(&node.authority, "alice"));
+    let mut good = open(&node.authority, "alice");
+
+    fs::write(&crl, node.authority.revocation_list(&["bob"])).expect("the directory is writable");
+    assert!(!receives(&mut revoked_watch, "secret") && !receives(&mut revoked_idle, "HTTP"));
+    fs::write(&ca_file, node.authority.pem()).expect("the directory is writable");
+    assert!(!receives(&mut of_leaked_ca, "secret"));
+    // A list that is merely invalid revokes nobody.
+    fs::write(&crl, "").expect("the directory is writable");
+    for words in ["is revoked", "another CA", "until the revocation list is valid again"] {
+        eventually(words, DEADLINE, || if node.log().contains(words) { Ok(()) } else { Err(node.log()) });
+    }
+    let response = send(&mut good, "PUT", "/kv/secret", Some(b"1")).expect("a response");
+    assert_eq!((response.status, response.header("connection")), (200, None));
+    assert!(receives(&mut good_watch, "secret"));
+}
+
 #[test]
 fn invalid_certificate_file_fails_startup() {
     let directory = TestDir::new("tls-bad");
@@ -211,8 +274,14 @@ fn ca_and_certificate_rotation_under_load_fails_no_request() {
         scope.spawn(|| {
             while !is_done.load(Relaxed) && started.elapsed() < 2 * DEADLINE {
                 let config = if has_moved.load(Relaxed) { &new_client } else { &old_client };
-                for client in [&mut lasting, &mut connect(1, port, Some(config)).expect("a handshake")] {
-                    assert_eq!(send(client, "PUT", "/kv/a", Some(b"1")).expect("a response").status, 200);
+                let open = || connect(1, port, Some(config)).expect("a handshake");
+                for client in [&mut lasting, &mut open()] {
+                    let response = send(client, "PUT", "/kv/a", Some(b"1")).expect("a response");
+                    assert_eq!(response.status, 200);
+                    // The node announces the end of the connection that was made under the old CA.
+                    if response.header("connection") == Some("close") {
+                        *client = open();
+                    }
                     responded.fetch_add(1, Relaxed);
                 }
             }
