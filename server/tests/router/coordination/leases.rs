@@ -38,17 +38,21 @@ async fn leases_are_listed_in_pages_with_those_of_etcd() {
 }
 
 #[tokio::test]
-async fn lease_grant_renewal_and_revocation_are_idempotent() {
+async fn grants_and_revocations_are_replayed_but_renewals_never() {
     let server = Server::start().await;
     let grant = async || server.idempotent("grant", "POST", "/leases", r#"{"ttl": 600}"#).await.ok().json();
     let lease = grant().await;
     assert_eq!(grant().await, lease);
     let path = format!("/leases/{}", lease["id"].as_str().expect("an id"));
-    for (key, method, path) in [("renew", "POST", &format!("{path}/renew")), ("revoke", "DELETE", &path)] {
-        let first = server.idempotent(key, method, path, "").await.ok();
-        let again = server.idempotent(key, method, path, "").await.ok();
-        assert_eq!((again.text(), again.header("idempotency-replayed")), (first.text(), Some("true")));
+    let renew = async || server.idempotent("renew", "POST", &format!("{path}/renew"), "").await;
+    for _ in 0..2 {
+        let renewed = renew().await.ok();
+        assert_eq!((renewed.json(), renewed.header("idempotency-replayed")), (lease.clone(), None));
     }
+    let first = server.idempotent("revoke", "DELETE", &path, "").await.ok();
+    let again = server.idempotent("revoke", "DELETE", &path, "").await.ok();
+    assert_eq!((again.text(), again.header("idempotency-replayed")), (first.text(), Some("true")));
+    renew().await.not_applied(404, "lease-not-found");
     assert_eq!(server.get("/leases").await.ok().json(), json!({ "leases": [], "next": null }));
 }
 

@@ -9,6 +9,7 @@ use quorate_check::history::Violation;
 
 use super::{Run, auth};
 use crate::api::kv::{KvRequest, KvResponse};
+use crate::api::lease::LeaseRequest;
 use crate::api::{Rejection, Request, Response, Semantics};
 use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal, PROBE};
@@ -35,6 +36,14 @@ struct Attempt {
     users: BTreeSet<Option<&'static str>>,
 }
 
+/// A renewal ignores the key, because its response promises a TTL from now on.
+fn honours_key(request: &Request) -> bool {
+    match request {
+        Request::Lease(LeaseRequest::Renew { .. }) => false,
+        _ => matches!(request, Request::Kv(_) | Request::Lease(_) | Request::Lock(_)),
+    }
+}
+
 /// Checks the attempts of each idempotent write against each other, and merges them into one call.
 pub(super) fn merge_attempts(run: &Run<'_>, coverage: &mut Coverage) -> Result<Vec<Call>, Violation> {
     let mut calls = Vec::new();
@@ -42,11 +51,11 @@ pub(super) fn merge_attempts(run: &Run<'_>, coverage: &mut Coverage) -> Result<V
     for call in run.calls {
         match (&call.idempotency_key, &call.request) {
             (_, request) if matches!(request.semantics(), Semantics::Compound { .. }) => calls.push(call.clone()),
-            (Some(key), Request::Kv(_) | Request::Lease(_) | Request::Lock(_)) if !is_too_early(run, call) => {
+            (Some(key), request) if honours_key(request) && !is_too_early(run, call) => {
                 let users = auth::identities(run, call).iter().map(|caller| caller.user()).collect();
                 by_key.entry(key).or_default().push(Attempt { call: call.clone(), users });
             }
-            (Some(_), Request::Kv(_) | Request::Lease(_) | Request::Lock(_)) => {}
+            (Some(_), request) if honours_key(request) => {}
             _ if call.is_replayed => return Err(call.violates(SAME_RESPONSE, "it is not an idempotent write")),
             _ => calls.push(call.clone()),
         }

@@ -13,7 +13,7 @@ use super::query::QueryParams;
 use super::response::{json, rendered, write_json};
 use super::write::RestWrite;
 use crate::api::problem::Problem;
-use crate::service::{Error, LeaseDetails, LeaseSummary};
+use crate::service::{Error, Idempotency, LeaseDetails, LeaseSummary};
 use crate::util::percent;
 
 /// The body limit of lease and lock requests.
@@ -84,7 +84,8 @@ pub(crate) async fn renew(State(api): State<RestApi>, request: Request) -> RestR
         if !matches!(write.body.trim_ascii(), b"" | b"{}") {
             return Err(Problem::invalid("a renewal has no body: a lease keeps the ttl that it was granted with"));
         }
-        match api.store.renew(vec![id], &write.idempotency).await?.1[..] {
+        // A cached response would promise a TTL that the lease does not have. Renewing twice is harmless.
+        match api.store.renew(vec![id], Idempotency::NONE).await?.1[..] {
             [ttl] if ttl > 0 => Ok(json(&json!({ "id": lease_text(id), "ttl": ttl }))),
             _ => Err(Problem::lease_not_found(id)),
         }

@@ -207,7 +207,9 @@ paths:
       operationId: renewLease
       tags: [coordination]
       summary: Renew a lease
-      description: With authentication, requires write permission on all keys of the lease.
+      description: >-
+        Every request renews the lease, even if it repeats an `Idempotency-Key`. With authentication, requires write
+        permission on all keys of the lease.
       parameters: *ofLease
       responses:
         "200": *granted
@@ -353,7 +355,7 @@ components:
           type: string
           enum: ["==", "!=", "<", ">"]
           x-enum-varnames: [Equal, NotEqual, Less, Greater]
-          description: The default is `==`.
+          description: The default is `==`. `<` and `>` order values as bytes, so they reject a number as `value`.
         mod_revision: {$ref: "common.yaml#/components/schemas/Revision"}
         create_revision: {$ref: "common.yaml#/components/schemas/Revision"}
         version: {$ref: "common.yaml#/components/schemas/Count"}

@@ -125,6 +125,13 @@ impl CompareJson<'_> {
             (CompareOp::Greater, None) => CompareResult::Greater,
             (_, Some(_)) => return Err(Problem::invalid("exists can only be compared with == or !=")),
         };
+        let is_number = |json: &RawValue| json.get().starts_with(|first: char| first == '-' || first.is_ascii_digit());
+        if matches!(self.op, CompareOp::Less | CompareOp::Greater) && self.value.is_some_and(is_number) {
+            return Err(Problem::invalid(
+                "< and > order values as bytes, so 10 would be less than 9; compare the number in the client and \
+                 require its mod_revision, or send value_base64 to compare bytes",
+            ));
+        }
         Ok(Compare { result: result.into(), target: target.into(), key, operand: Some(operand), range_end })
     }
 }

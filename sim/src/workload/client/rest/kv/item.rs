@@ -28,8 +28,12 @@ pub(crate) fn key_value(item: &Value) -> Option<KeyValue> {
 pub(super) fn value_field(value: &ByteString) -> (&'static str, Value) {
     match serde_json::from_slice::<Value>(value) {
         Ok(document) if document.to_string().as_bytes() == &**value => ("value", document),
-        _ => ("value_base64", BASE64_STANDARD.encode(&**value).into()),
+        _ => base64_field(value),
     }
+}
+
+pub(super) fn base64_field(value: &ByteString) -> (&'static str, Value) {
+    ("value_base64", BASE64_STANDARD.encode(&**value).into())
 }
 
 pub(super) fn decoded(key: &Value) -> Option<ByteString> {

@@ -4,7 +4,7 @@ use model::api::KeyRange;
 use model::api::kv::{Compare, CompareResult, Delete, KvResponse, Operand, Put, Range, RangeResult, Txn, TxnOp};
 use serde_json::{Value, json};
 
-use super::item::{key_value, lease_text, list_of, value_field};
+use super::item::{base64_field, key_value, lease_text, list_of, value_field};
 use crate::workload::client::rest::transport::encoded;
 
 /// `None` if only etcd's API can express the transaction.
@@ -26,6 +26,10 @@ fn compare(Compare { range, result, operand }: &Compare) -> Option<Value> {
         (Operand::Version(version), _) => ("version", number(version)?),
         (Operand::CreateRevision(revision), _) => ("create_revision", number(revision)?),
         (Operand::ModRevision(revision), _) => ("mod_revision", number(revision)?),
+        // The server refuses to order a number as bytes.
+        (Operand::Value(value), CompareResult::Less | CompareResult::Greater) if value_field(value).1.is_number() => {
+            base64_field(value)
+        }
         (Operand::Value(value), _) => value_field(value),
         (Operand::Lease(lease), _) => ("lease", lease_text(*lease).unwrap_or_else(|| "0".to_owned()).into()),
     };
