@@ -168,6 +168,16 @@ fn bench_reports_its_operations() {
     let history = e2e::http::get(node.api_port, "/cluster/history").expect("the node responds").json();
     assert_ne!(history["keep_bytes"], 1 << 30, "the limit follows from the volume");
 
+    // Other keys sort before or after those of the benchmark.
+    for key in ["/kv/app", "/kv/config"] {
+        let mut client = e2e::http::Client::new(node.api_port, e2e::DEADLINE);
+        assert_eq!(client.send_with("PUT", key, &[], Some(b"1")).expect("the node responds").status, 200);
+        let refused = bench("--load kubernetes --seconds 1 --warm-up 0 --keys 1 --clients 1 --compact-every 1");
+        let stderr = String::from_utf8_lossy(&refused.stderr);
+        assert!(refused.status.code() == Some(1) && stderr.contains("would discard their history"), "{stderr}");
+        assert_eq!(client.send_with("DELETE", key, &[], None).expect("the node responds").status, 200);
+    }
+
     drop(node);
     let failed = quorate().args(["bench", "--api", &format!("127.0.0.1:{}", free_port())]).output().expect("it runs");
     let stderr = String::from_utf8_lossy(&failed.stderr).into_owned();

@@ -67,6 +67,17 @@ pub(super) async fn start(bench: &Arc<Bench>, api: &[Endpoint]) -> BenchResult<(
         let metadata = authorization.into_iter().map(|value| (header::AUTHORIZATION, value)).collect();
         nodes.push(NodeChannels { updates: open().await?, watches: open().await?, lists: open().await?, metadata });
     }
+    if bench.compact_every.is_some() {
+        match has_other_keys(&nodes[0]).await {
+            Ok(false) => {}
+            Ok(true) => {
+                let why = "the store has other keys than the benchmark's, and --compact-every would discard their \
+                           history; omit the flag, or use an empty cluster";
+                return Err(BenchError::Nothing(why.to_owned()).into());
+            }
+            Err(status) => return Err(explain(&status, &api[0]).await),
+        }
+    }
     let revisions = (0..bench.keys).map(|_| AtomicI64::default()).collect();
     let load =
         Arc::new(KubernetesLoad { bench: bench.clone(), nodes, revisions, newest: 0.into(), started: Instant::now() });
@@ -247,6 +258,19 @@ impl KubernetesLoad {
             stats.record(BenchOp::Compact, start, outcome.map_err(|error| status_text(&error)));
         }
     }
+}
+
+/// Whether the store has a key outside the benchmark's prefix.
+async fn has_other_keys(node: &NodeChannels) -> Result<bool, Status> {
+    for (key, range_end) in [("\0", PREFIX), (PREFIX_END, "\0")] {
+        let request =
+            RangeRequest { key: key.into(), range_end: range_end.into(), count_only: true, ..RangeRequest::default() };
+        let found: RangeResponse = node.lists.unary("/etcdserverpb.KV/Range", node.metadata.clone(), &request).await?;
+        if found.count > 0 {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 async fn list_as_stream(node: &NodeChannels) -> Result<(), Status> {

@@ -72,7 +72,7 @@ pub struct Bench {
     /// With --load kubernetes: list with RangeStream instead of in pages; needs Quorate or etcd 3.7
     #[arg(long)]
     range_stream: bool,
-    /// With --load kubernetes: interval between compactions of the whole store, in seconds
+    /// With --load kubernetes: interval between compactions, in seconds; needs a store without other keys
     #[arg(long, value_name = "S", value_parser = value_parser!(u16).range(1..))]
     compact_every: Option<u16>,
     /// With --load leases: number of leases
