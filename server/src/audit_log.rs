@@ -30,11 +30,11 @@ impl AuditLog {
     pub(crate) fn open(path: &Path) -> Result<Self, String> {
         let on_lost = |lost| tracing::error!(lost, "lines of the audit log were lost: it could not be written in time");
         if path == Path::new("-") {
-            return Ok(Self(Lines::start(io::stdout(), on_lost)));
+            return Ok(Self(Lines::start(AuditSink::Stdout, on_lost)));
         }
         append_to(path)
             .map_err(|error| format!("--audit-log {path:?}: {error}; name a file that this user may write, or -"))?;
-        Ok(Self(Lines::start(ReopeningFile(path.to_owned()), on_lost)))
+        Ok(Self(Lines::start(AuditSink::File(path.to_owned()), on_lost)))
     }
 }
 
@@ -49,13 +49,21 @@ impl Auditor for AuditLog {
     }
 }
 
-/// A file that is reopened for each write, so that it can be rotated at any time.
-struct ReopeningFile(PathBuf);
+/// Where the lines go. A failed write is reported in the main log.
+enum AuditSink {
+    Stdout,
+    /// The file is reopened for each write, so that it can be rotated at any time.
+    File(PathBuf),
+}
 
-impl Write for ReopeningFile {
+impl Write for AuditSink {
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
-        if let Err(error) = append_to(&self.0).and_then(|mut file| file.write_all(lines)) {
-            tracing::error!(path = %self.0.display(), %error, "lines of the audit log were lost");
+        let (path, written) = match self {
+            Self::Stdout => (Path::new("-"), io::stdout().write_all(lines).and_then(|()| io::stdout().flush())),
+            Self::File(path) => (path.as_path(), append_to(path).and_then(|mut file| file.write_all(lines))),
+        };
+        if let Err(error) = written {
+            tracing::error!(path = %path.display(), %error, "lines of the audit log were lost");
         }
         Ok(lines.len())
     }

@@ -145,6 +145,8 @@ fn draw_options(setup: &Setup, rng: &mut SplitMix) -> StoreOptions {
         revision_retention: either(None, shared, |rng| Some(rng.skewed(1, 40))),
         compaction_interval: millis(rng, 300, 3_000),
         token_ttl: either(default.token_ttl, rng, |rng| Duration::from_secs(rng.between(1, 3))),
+        // The model knows only tokens that their use extends.
+        use_extends_tokens: true,
         initial: either(None, shared, |rng| has_initial.then(|| draw_initial(setup, rng))),
         budgets,
     }

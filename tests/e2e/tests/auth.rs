@@ -4,11 +4,12 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
+use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use e2e::http::{self, Response};
-use e2e::{Cluster, DEADLINE, Node, Signal, cli_ok, eventually, run_cli, start_node};
+use e2e::{Cluster, DEADLINE, Node, Signal, cli_ok, eventually, quorate, run_cli, start_node};
 use serde_json::{Value, json};
 
 const FIRST: &str = "the first password";
@@ -192,6 +193,93 @@ fn root_password_file_that_ends_in_a_space_sets_no_password_and_stops_no_cluster
     start(&mut cluster, 0, "another ", &["--reset-root-password"]);
     assert_eq!(cluster.nodes[0].process().wait().code(), Some(2));
     assert!(cluster.nodes[0].process().log().contains("ends in a space"));
+}
+
+#[test]
+fn a_forgotten_reset_flag_does_not_undo_a_later_password() {
+    let mut cluster = Cluster::new("reset-once", 1);
+    let restart = |cluster: &mut Cluster, password, flags: &[&str]| {
+        assert!(cluster.nodes[0].stop(Signal::TERM).success());
+        start(cluster, 0, password, flags);
+    };
+    let accepts = |cluster: &Cluster, password| send(cluster, 0, &basic(password), "GET /kv", "").status == 200;
+    let change = |cluster: &Cluster, from, to| {
+        let body = json!({ "password": to }).to_string();
+        assert_eq!(send(cluster, 0, &basic(from), "PUT /auth/users/root/password", &body).status, 204);
+    };
+    start(&mut cluster, 0, FIRST, &[]);
+    assert!(accepts(&cluster, FIRST));
+    restart(&mut cluster, SECOND, &["--reset-root-password"]);
+    change(&cluster, SECOND, FIRST);
+    restart(&mut cluster, SECOND, &["--reset-root-password"]);
+    assert!(accepts(&cluster, FIRST) && !accepts(&cluster, SECOND));
+
+    // A start without the flag allows the next reset.
+    restart(&mut cluster, SECOND, &[]);
+    assert!(accepts(&cluster, FIRST));
+    restart(&mut cluster, SECOND, &["--reset-root-password"]);
+    assert!(accepts(&cluster, SECOND) && !accepts(&cluster, FIRST));
+}
+
+#[test]
+fn a_node_that_has_lost_its_volume_does_not_reset_the_password() {
+    let mut cluster = Cluster::new("reset-wiped", 3);
+    let token = file(&cluster, "peer-token");
+    fs::write(&token, "the token that admits a new member").expect("it can be written");
+    cluster.flags.push(format!("--peer-token-file={}", token.display()));
+    for index in 0..3 {
+        start(&mut cluster, index, FIRST, &[]);
+    }
+    for index in 0..3 {
+        assert_eq!(send(&cluster, index, &basic(FIRST), "PUT /kv/a", "1").status, 200);
+    }
+    cluster.nodes[2].kill();
+    fs::remove_dir_all(&cluster.nodes[2].data_dir).expect("it can be removed");
+    assert!(send(&cluster, 0, &basic(FIRST), "DELETE /cluster/nodes/n3", "").status < 300);
+    start(&mut cluster, 2, SECOND, &["--reset-root-password"]);
+    cluster.nodes[2].wait_ready();
+    assert_eq!(send(&cluster, 2, &basic(FIRST), "GET /kv/a", "").status, 200);
+}
+
+#[test]
+fn a_jwt_expires_although_it_is_used_and_a_simple_token_does_not() {
+    let mut cluster = Cluster::new("token-ttl", 2);
+    let password = file(&cluster, "password");
+    fs::write(&password, FIRST).expect("it can be written");
+    for (node, flag) in cluster.nodes.iter_mut().zip(["--auth-token-ttl=3", "--auth-token=jwt,ttl=3s"]) {
+        let mut command = quorate();
+        command.args(["--dialect=etcd", flag, "--heartbeat-interval=20", "--election-timeout=200"]);
+        command.arg("--data-dir").arg(&node.data_dir).arg("--root-password-file").arg(&password);
+        command.arg(format!("--listen-client-urls=http://127.0.0.1:{}", node.api_port));
+        command.arg("--listen-peer-urls=http://127.0.0.1:0");
+        node.start(command);
+    }
+    for node in &mut cluster.nodes {
+        node.wait_ready();
+    }
+    // The simple token is the older one.
+    let tokens = [0, 1].map(|index| bearer(&cluster, index, FIRST));
+    let status = |index: usize| send(&cluster, index, &tokens[index], "GET /kv", "").status;
+    assert_eq!([status(0), status(1)], [200, 200]);
+    eventually("the JWT expires", DEADLINE, || {
+        let has_expired = status(1) == 401;
+        assert_eq!(status(0), 200);
+        has_expired.then_some(()).ok_or_else(String::new)
+    });
+}
+
+#[test]
+fn lines_that_standard_output_does_not_take_are_reported_as_lost() {
+    let mut cluster = Cluster::new("audit-full", 1);
+    let mut command = Command::new("sh");
+    command.args(["-c", r#"exec "$0" "$@" > /dev/full"#]).arg(quorate().get_program()).arg("--audit-log=-");
+    cluster.add_flags(&mut command, 0);
+    cluster.nodes[0].start(command);
+    assert_eq!(send(&cluster, 0, "", "POST /auth/roles", r#"{"name": "app"}"#).status, 201);
+    eventually("the loss is logged", DEADLINE, || {
+        let log = cluster.nodes[0].process().log();
+        if log.contains("lines of the audit log were lost") { Ok(()) } else { Err(log) }
+    });
 }
 
 #[test]

@@ -17,8 +17,8 @@ pub(crate) struct UserArgs {
     #[arg(long, env = "QUORATE_ROOT_PASSWORD_FILE", value_name = "FILE")]
     root_password_file: Option<PathBuf>,
 
-    /// For a lost root password: set it from --root-password-file at this start, and enable authentication. Remove the
-    /// flag afterwards
+    /// For a lost root password: set it from --root-password-file, and enable authentication. Takes effect once,
+    /// until the node is started without the flag
     #[arg(long, env = "QUORATE_RESET_ROOT_PASSWORD")]
     reset_root_password: bool,
 

@@ -16,6 +16,7 @@ pub(crate) mod listeners;
 mod member_directory;
 mod preflight;
 mod removed_member;
+mod root_reset;
 mod settings;
 
 use std::sync::{Arc, Mutex, OnceLock};
@@ -35,6 +36,7 @@ use self::host::LocalHost;
 pub use self::preflight::{DirectoryReport, LocalChecks};
 use self::removed_member::StartGuard;
 pub use self::removed_member::node_files_in;
+use self::root_reset::RootReset;
 pub use self::settings::{BindError, Settings};
 use crate::handle::{Instance, Store};
 use crate::observability::metrics::{CountingKv, MetricsExporter};
@@ -94,6 +96,7 @@ impl Bound {
             let machine = Arc::new(CountingKv::default());
             // Otherwise a stranger could join before authentication is enabled.
             self.settings.node.requires_credential = self.settings.root_password.is_some();
+            let reset = RootReset::decide(&mut self.settings, self.etcd_locks.is_some())?;
             let node = Node::start(self.settings.node.clone(), machine.clone()).await?;
             self.start_guard = None;
             log_archive(&node);
@@ -102,7 +105,7 @@ impl Bound {
             }
             let frontend = self.frontend.take().expect("a node starts once");
             let service = self.service(node.clone(), &frontend);
-            Ok((self.open(service, machine, frontend), node))
+            Ok((self.open(service, machine, frontend, reset), node))
         })
     }
 
@@ -130,11 +133,17 @@ impl Bound {
     }
 
     /// Starts what every member does, whether or not it serves clients, and then opens the listeners.
-    fn open(&mut self, service: Service, machine: Arc<CountingKv>, frontend: Frontend) -> Store {
+    fn open(
+        &mut self,
+        service: Service,
+        machine: Arc<CountingKv>,
+        frontend: Frontend,
+        reset: Option<RootReset>,
+    ) -> Store {
         let metrics = MetricsExporter::new(service.clone(), Some(machine));
         let mut tasks = JoinSet::new();
         tasks.spawn(match self.settings.root_password.take() {
-            Some(root) => service.bootstrap_root(root).boxed(),
+            Some(root) => service.bootstrap_root(root).then(|()| RootReset::finish(reset)).boxed(),
             None => service.clone().warn_if_locked_out().boxed(),
         });
         tasks.spawn(service.clone().run_leader_tasks().boxed());

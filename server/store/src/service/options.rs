@@ -23,8 +23,10 @@ pub struct StoreOptions {
     pub revision_retention: Option<u64>,
     /// The period of that compaction.
     pub compaction_interval: Duration,
-    /// A token expires at a node once it is this old and has not been used there for this long.
+    /// A token expires at a node once it is this old, unless its use extends it.
     pub token_ttl: Duration,
+    /// Whether a token stays valid at a node that sees it at least once per TTL. In etcd, a JWT does not.
+    pub use_extends_tokens: bool,
     /// What the flags ask for: the settings for a cluster that has none yet, and a change if they differ from the
     /// member's last start.
     pub initial: Option<InitialSettings>,
@@ -97,6 +99,7 @@ impl Default for StoreOptions {
             revision_retention: None,
             compaction_interval: Duration::from_secs(300),
             token_ttl: Duration::from_secs(300),
+            use_extends_tokens: true,
             initial: None,
             budgets: Budgets::default(),
         }

@@ -39,6 +39,7 @@ pub(super) fn options(flags: &mut FlagValues) -> ConfigResult<StoreOptions> {
         strict_reconfig: flags.parsed("strict-reconfig-check", go::boolean)?,
         revision_retention: Some(revisions).filter(|kept| *kept > 0),
         token_ttl: token_ttl(flags)?,
+        use_extends_tokens: flags.text("auth-token").split(',').next() != Some("jwt"),
         initial: Some(initial),
         ..StoreOptions::default()
     })

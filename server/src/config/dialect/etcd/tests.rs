@@ -123,6 +123,7 @@ fn store_flags_map_to_options() {
         learners_max: 3,
         strict_reconfig: false,
         token_ttl: Duration::from_secs(300),
+        use_extends_tokens: true,
         revision_retention: None,
         compaction_interval: Duration::from_secs(300),
         initial: Some(InitialSettings {
@@ -291,6 +292,17 @@ fn tls_flag_as_a_key_is_never_dropped_where_it_would_check_clients() {
         Some(("d".into(), ClientCerts::Required))
     );
     assert_rejected(load(format!("{https}{flat}{}", section(""))), "etcd ignores trusted-ca-file");
+}
+
+#[test]
+fn revocation_lists_are_read_from_their_sections_and_unused_ones_are_no_error() {
+    let text = "listen-client-urls: https://a:1\nlisten-peer-urls: https://a:2\n\
+                client-transport-security: {crl-file: c}\npeer-transport-security: {crl-file: p}";
+    let security = with_file(text, "--tls-dir d").expect("valid").security;
+    assert_eq!(security.clients.and_then(|tls| tls.files.crl), Some("c".into()));
+    assert_eq!(security.peer_tls.and_then(|files| files.crl), Some("p".into()));
+    let without_tls = with_file("client-crl-file: c\npeer-crl-file: p\npeer-cert-allowed-cn: n", "").expect("valid");
+    assert_eq!(ignored(&without_tls).len(), 3);
 }
 
 #[test]

@@ -48,7 +48,8 @@ impl Service {
         let VerifiedUser { user, now } = self.verify_password(name, password, view).await?;
         let token = AuthToken { name: name.to_owned(), revision: user.secret_revision, issued: now };
         let text = token.signed(&user.secret, self.node.cluster_id());
-        self.auth.sessions.add(self.auth.sessions.key(&[&text]), user_caller(name, Proof::Token(token.revision)));
+        let caller = user_caller(name, Proof::Token(token.revision));
+        self.auth.sessions.add(self.auth.sessions.key(&[&text]), caller, self.session_lifetime(&token, now));
         self.audit(Some(name), "login", "", None);
         Ok(text)
     }
@@ -110,9 +111,15 @@ impl Service {
         probe!("auth: a token is accepted without the leader", !is_confirmed);
         // Without the leader, the cluster time is unknown.
         if is_confirmed {
-            self.auth.sessions.add(key, caller.clone());
+            self.auth.sessions.add(key, caller.clone(), self.session_lifetime(&token, view.now()));
         }
         Ok(Some(caller))
+    }
+
+    /// For how long after the cluster time `now` a token that is in use stays valid; `None` means indefinitely.
+    fn session_lifetime(&self, token: &AuthToken, now: Duration) -> Option<Duration> {
+        let age = now.saturating_sub(token.issued);
+        (!self.options.use_extends_tokens).then(|| self.options.token_ttl.saturating_sub(age))
     }
 
     /// A password that this node has verified before is not hashed again, if the user still has it in `view`.
@@ -183,7 +190,11 @@ impl Service {
             return Ok(None);
         };
         let sessions = &self.auth.sessions;
-        sessions.add(sessions.key(&[&name, &password]), user_caller(&name, Proof::Password(user.password_revision)));
+        sessions.add(
+            sessions.key(&[&name, &password]),
+            user_caller(&name, Proof::Password(user.password_revision)),
+            None,
+        );
         attempt.release();
         self.audit(Some(&name), "password accepted", "", None);
         Ok(Some(user))

@@ -63,7 +63,7 @@ impl Service {
         self.auth.awaits_root.store(false, Ordering::Release);
         if root.resets {
             tracing::warn!(
-                "--reset-root-password applies at every start, and revokes the tokens of root: remove it now"
+                "--reset-root-password has set the password of root, and revoked its tokens: remove the flag"
             );
         }
     }

@@ -25,6 +25,14 @@ pub(super) struct SessionCache {
 struct AuthSession {
     caller: Arc<Caller>,
     last_used: Moment,
+    /// When it expires even if it is in use.
+    deadline: Option<Moment>,
+}
+
+impl AuthSession {
+    fn is_valid(&self, now: Moment, idle_max: Duration) -> bool {
+        now < self.last_used + idle_max && self.deadline.is_none_or(|deadline| now < deadline)
+    }
 }
 
 impl SessionCache {
@@ -47,17 +55,19 @@ impl SessionCache {
     pub(super) fn find(&self, key: &SessionKey) -> Option<Arc<Caller>> {
         let now = Moment::now();
         let mut all = lock(&self.all);
-        let session = all.get_mut(key).filter(|session| now < session.last_used + self.idle_max)?;
+        let session = all.get_mut(key).filter(|session| session.is_valid(now, self.idle_max))?;
         session.last_used = now;
         Some(session.caller.clone())
     }
 
+    /// Adds a session that lasts while it is used, and for at most `lifetime`.
+    ///
     /// When the cache is full, the user with the most sessions loses the older half, so no user can evict others.
-    pub(super) fn add(&self, key: SessionKey, caller: Arc<Caller>) {
+    pub(super) fn add(&self, key: SessionKey, caller: Arc<Caller>, lifetime: Option<Duration>) {
         let now = Moment::now();
         let mut all = lock(&self.all);
         if LOGIN.sessions_max.is_reached_by(all.len()) {
-            all.retain(|_, session| now < session.last_used + self.idle_max);
+            all.retain(|_, session| session.is_valid(now, self.idle_max));
         }
         if LOGIN.sessions_max.is_reached_by(all.len()) {
             probe!("auth: a full cache evicts sessions that have not expired");
@@ -71,6 +81,6 @@ impl SessionCache {
                 all.remove(key);
             }
         }
-        all.insert(key, AuthSession { caller, last_used: now });
+        all.insert(key, AuthSession { caller, last_used: now, deadline: lifetime.map(|lifetime| now + lifetime) });
     }
 }
