@@ -159,7 +159,12 @@ impl Invocation {
         let words: Vec<_> = args.iter().map(|arg| normalize_flag(arg.clone()).to_string_lossy().into_owned()).collect();
         let dialect = dialect_of(&args);
         let flags = || dialect.map_or_else(Cli::command, dialect::flags);
-        Self::parse_args(args).map_err(|error| environment::annotate_error(&flags(), error, &words))
+        let invocation =
+            Self::parse_args(args).map_err(|error| environment::annotate_error(&flags(), error, &words))?;
+        if matches!(invocation, Self::Serve(_) | Self::Restore { .. }) {
+            environment::check_spelling(&Cli::command(), &set_variables(), &known_variables(), &words)?;
+        }
+        Ok(invocation)
     }
 
     fn parse_args(args: Vec<OsString>) -> Result<Self, ConfigError> {
@@ -283,11 +288,19 @@ fn dialect_of(args: &[OsString]) -> Option<DialectName> {
 
 /// Logs a warning for every environment variable that begins with `QUORATE_` and is unknown.
 pub fn warn_of_unknown_variables() {
-    let set = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
-    let known = [environment::known_variables(&Cli::command()), vec![PASSWORD_VARIABLE.to_owned()]].concat();
-    for (name, nearest) in environment::unknown(set, &known) {
+    for (name, nearest) in environment::unknown(set_variables(), &known_variables()) {
         tracing::warn!(name, nearest, "this environment variable is unknown and has no effect: is it misspelt?");
     }
+}
+
+/// The names of the environment variables that are not empty.
+fn set_variables() -> Vec<String> {
+    let set = std::env::vars_os().filter(|(_, value)| !value.is_empty());
+    set.map(|(name, _)| name.to_string_lossy().into_owned()).collect()
+}
+
+fn known_variables() -> Vec<String> {
+    [environment::known_variables(&Cli::command()), vec![PASSWORD_VARIABLE.to_owned()]].concat()
 }
 
 #[cfg(test)]

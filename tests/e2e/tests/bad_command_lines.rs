@@ -139,3 +139,38 @@ fn unusable_data_directory_exits_with_code_4() {
     unwritable.arg("--data-dir").arg(read_only.join("data"));
     assert_rejected("an unwritable data directory", unwritable, 4, &["sealed/data", "--data-dir"]);
 }
+
+#[test]
+fn a_misspelt_variable_stops_the_node_before_it_starts_empty_or_open() {
+    let directory = TestDir::new("misspelt");
+    for (name, meant) in [
+        ("QUORATE_DATADIR", "QUORATE_DATA_DIR"),
+        ("QUORATE_CLIENT_CERT_AUHT", "QUORATE_CLIENT_CERT_AUTH"),
+        ("QUORATE_ROOT_PASSWORD", "QUORATE_ROOT_PASSWORD_FILE"),
+    ] {
+        let mut node = command(&directory);
+        node.env(name, "a secret");
+        assert_rejected(name, node, 2, &[name, meant]);
+    }
+    assert!(!directory.path().join("data").exists());
+}
+
+#[test]
+fn a_restriction_in_the_wrong_place_of_etcds_file_is_not_dropped() {
+    let directory = TestDir::new("misplaced");
+    let files = "{cert-file: c, key-file: k, trusted-ca-file: a}";
+    let valid = format!(
+        "listen-client-urls: https://127.0.0.1:0\nlisten-peer-urls: https://127.0.0.1:0\n\
+         client-transport-security: {files}\npeer-transport-security: {files}"
+    );
+    for (key, advice) in [
+        ("client-crl-file", "crl-file in client-transport-security"),
+        ("peer-crl-file", "crl-file in peer-transport-security"),
+        ("peer-cert-allowed-cn", "allowed-cn in peer-transport-security"),
+    ] {
+        fs::write(directory.path().join("etcd.yml"), format!("{valid}\n{key}: x")).expect("it can be written");
+        let mut node = quorate();
+        node.current_dir(directory.path()).args(["--dialect=etcd", "--config-file=etcd.yml"]);
+        assert_rejected(key, node, 2, &[key, advice]);
+    }
+}

@@ -133,11 +133,11 @@ fn data_directory_and_ignored_settings_are_logged() {
     command.args(["--api-addr", &format!("127.0.0.1:{}", node.api_port), "--data-dir"]).arg(&node.data_dir);
     command.args(["--peer-url", &format!("127.0.0.1:{}", node.peer_port)]).env("QUORATE_STORE", "memory");
     // An empty variable counts as unset. Kubernetes sets QUORATE_PORT for a service called quorate.
-    command.env("QUORATE_JOIN", "").env("QUORATE_PORT", "tcp://10.0.0.1:80").env("QUORATE_DATADIR", "/data");
+    command.env("QUORATE_JOIN", "").env("QUORATE_PORT", "tcp://10.0.0.1:80").env("QUORATE_IMAGE", "quorate");
     node.start(command);
     node.wait_ready();
     wait_log(&["--store memory", "a\""]);
-    wait_log(&["WARN", "QUORATE_DATADIR", "QUORATE_DATA_DIR"]);
+    wait_log(&["WARN", "QUORATE_IMAGE", "is unknown"]);
     assert!(!fs::read_to_string(&log).expect("it logs").contains("QUORATE_PORT"));
 }
 

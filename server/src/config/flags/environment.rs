@@ -1,7 +1,10 @@
 //! The environment variables for flags: `--data-dir` is `QUORATE_DATA_DIR`.
 //!
-//! An empty variable counts as unset, because Compose files and unit files leave such variables. Each unknown variable
-//! is logged, because a misspelt one has no effect and could start a node without its data.
+//! An empty variable counts as unset, because Compose files and unit files leave such variables. A misspelt variable is
+//! an error, because the node could start without its data or its protection. Other unknown ones are only logged:
+//! scripts and newer releases use the prefix too.
+
+use std::ffi::OsStr;
 
 use clap::{Arg, Command};
 use quorate_store::inside::util::comma_list::LIST_SUFFIX;
@@ -59,9 +62,8 @@ pub(crate) fn annotate_error(command: &Command, error: ConfigError, args: &[Stri
     let Some(flag) = words.filter_map(|word| word.strip_prefix("--")).find(|flag| !flag.is_empty()) else {
         return error;
     };
-    let written = |arg: &String| arg.strip_prefix("--").is_some_and(|arg| arg.split('=').next() == Some(flag));
     let source = command.get_arguments().find(|arg| arg.get_long() == Some(flag)).and_then(variable);
-    match source.filter(|(_, value)| !value.is_empty() && !args.iter().any(written)) {
+    match source.filter(|(_, value)| !value.is_empty() && !is_written(flag, args)) {
         Some((name, _)) => ConfigError::Usage(format!("{line} (--{flag} is set by the variable {name})")),
         None => error,
     }
@@ -78,6 +80,43 @@ pub(crate) fn unknown(set: impl IntoIterator<Item = String>, known: &[String]) -
     let nearest =
         |name: &String| known.iter().min_by_key(|known| edit_distance(name, known)).cloned().unwrap_or_default();
     set.into_iter().filter(is_unknown).map(|name| (name.clone(), nearest(&name))).collect()
+}
+
+/// Rejects a variable in `set` that resembles one of the node's flags in `command`, but is not `known`.
+pub(crate) fn check_spelling(command: &Command, set: &[String], known: &[String], args: &[String]) -> ConfigResult<()> {
+    for (name, _) in unknown(set.iter().cloned(), known) {
+        for arg in command.get_arguments() {
+            let Some(meant) = arg.get_env().and_then(OsStr::to_str) else { continue };
+            let is_given =
+                || arg.get_long().is_some_and(|flag| is_written(flag, args)) || set.iter().any(|it| it == meant);
+            let advice = if meant.strip_suffix("_FILE") == Some(&name) {
+                // A start script may write the file from this variable.
+                if is_given() {
+                    continue;
+                }
+                "name a file in"
+            } else if is_typo(&name, meant) {
+                "write"
+            } else {
+                continue;
+            };
+            return Err(ConfigError::Usage(format!("the variable {name} is unknown; {advice} {meant}, or unset it")));
+        }
+    }
+    Ok(())
+}
+
+/// Whether an unknown name is at most two edits away from a known one. Short names resemble too many other words.
+fn is_typo(name: &str, known: &str) -> bool {
+    // Scripts number their own variables, as in `QUORATE_DATA_DIR_2`.
+    let is_numbered = name.ends_with(|last: char| last.is_ascii_digit());
+    let edits_max = ((known.len() - PREFIX.len()) / 4).min(2);
+    !is_numbered && edit_distance(&name.to_ascii_uppercase(), known) <= edits_max
+}
+
+/// Whether the command line has this flag, which is named without its dashes.
+fn is_written(flag: &str, args: &[String]) -> bool {
+    args.iter().any(|arg| arg.strip_prefix("--").is_some_and(|arg| arg.split('=').next() == Some(flag)))
 }
 
 /// Every variable of a command and of its subcommands.
@@ -128,6 +167,27 @@ mod tests {
             ("QUORATE_PEERS_PORT_2380_TCP", None),
         ] {
             assert_eq!(found(name).as_deref(), nearest, "{name}");
+        }
+    }
+
+    #[test]
+    fn only_a_name_that_resembles_a_flag_of_the_node_is_rejected() {
+        let flag = |long: &'static str, name: &'static str| Arg::new(long).long(long).env(name);
+        let command = Command::new("quorate")
+            .arg(flag("name", "QUORATE_NAME"))
+            .arg(flag("data-dir", "QUORATE_DATA_DIR"))
+            .arg(flag("root-password-file", "QUORATE_ROOT_PASSWORD_FILE"));
+        let known = known_variables(&command);
+        let words = |text: &str| Vec::from_iter(text.split_whitespace().map(str::to_owned));
+        for (set, args, is_accepted) in [
+            ("QUORATE_DATADIR QUORATE_DATA_DIR", "", false),
+            ("QUORATE_data_dir", "", false),
+            ("QUORATE_ROOT_PASSWORD", "", false),
+            ("QUORATE_ROOT_PASSWORD QUORATE_ROOT_PASSWORD_FILE", "", true),
+            ("QUORATE_ROOT_PASSWORD", "--root-password-file=f", true),
+            ("QUORATE_HOME QUORATE_IMAGE QUORATE_DATA_DIR_2 QUORATE_NAME1 QUORATE_PORT DATA_DIR", "", true),
+        ] {
+            assert_eq!(check_spelling(&command, &words(set), &known, &words(args)).is_ok(), is_accepted, "{set}");
         }
     }
 

@@ -30,11 +30,19 @@ const TLS_KEYS: [(&str, [&str; 2]); 11] = [
     ("allowed-hostname", ["client-cert-allowed-hostname", "peer-cert-allowed-hostname"]),
     ("skip-client-san-verification", ["", "peer-skip-client-san-verification"]),
     // etcd has these flags, but no key for them.
-    ("", ["client-crl-file", "peer-crl-file"]),
+    ("crl-file", ["client-crl-file", "peer-crl-file"]),
 ];
-/// The flags that restrict which clients may connect, or who they are.
-const CLIENT_CHECKS: [&str; 4] =
-    ["trusted-ca-file", "client-cert-auth", "client-cert-allowed-cn", "client-cert-allowed-hostname"];
+/// The flags that restrict who may connect, or who they are. Peers with TLS always need a certificate of a trusted CA.
+const CHECKS: [&str; 8] = [
+    "trusted-ca-file",
+    "client-cert-auth",
+    "client-cert-allowed-cn",
+    "client-cert-allowed-hostname",
+    "client-crl-file",
+    "peer-cert-allowed-cn",
+    "peer-cert-allowed-hostname",
+    "peer-crl-file",
+];
 
 /// A key that sets a flag.
 struct Entry {
@@ -100,24 +108,25 @@ fn read_section(
 }
 
 /// etcd ignores a TLS flag that is written as a key. Earlier releases of Quorate used it, so it still counts if TLS
-/// would otherwise have no certificate. A check of clients that the file asks for is never dropped silently.
+/// would otherwise have no certificate. A check that the file asks for is never dropped silently.
 fn read_misplaced(flags: &mut FlagValues, misplaced: Vec<Entry>) -> Result<(), String> {
     let clients = flags.may_have_tls(&CLIENT_URLS);
     let peers = flags.may_have_tls(&PEER_URLS);
     let clients_lack_cert = clients && flags.get("cert-file").is_none() && !flags.is_changed("auto-tls");
     let peers_lack_cert = peers && flags.get("peer-cert-file").is_none();
     for Entry { flag, path, text } in misplaced {
-        let (section, lacks_cert) = if flag.name.starts_with("peer-") {
-            (PEER_SECTION, peers_lack_cert)
+        let (section, has_tls, lacks_cert) = if flag.name.starts_with("peer-") {
+            (PEER_SECTION, peers, peers_lack_cert)
         } else {
-            (CLIENT_SECTION, clients_lack_cert)
+            (CLIENT_SECTION, clients, clients_lack_cert)
         };
-        let is_check = clients && CLIENT_CHECKS.contains(&flag.name) && go::boolean(&text) != Ok(false);
+        let is_check = has_tls && CHECKS.contains(&flag.name) && go::boolean(&text) != Ok(false);
         if lacks_cert && flags.get(flag.name).is_none() {
             flags.set(flag, source(&path), &text);
         } else if is_check && !flags.is_changed(flag.name) {
+            let key = tls_key_of(flag).expect("only TLS flags are misplaced");
             return Err(format!(
-                "etcd ignores {path}, so it would not check clients; set it in {section}, or remove it"
+                "etcd ignores {path}, so that check would be skipped; set {key} in {section}, or remove it"
             ));
         } else {
             flags.ignore(source(&path), &format!("etcd has no such key here; see the keys of {section}"));
@@ -132,7 +141,7 @@ fn source(path: &str) -> String {
 
 /// The flag that etcd sets from this key.
 fn flag_of(section: Option<&str>, key: &str) -> Option<EtcdFlag> {
-    let tls = |side: usize| EtcdFlag::named(TLS_KEYS.iter().find(|(name, _)| *name == key && !key.is_empty())?.1[side]);
+    let tls = |side: usize| EtcdFlag::named(TLS_KEYS.iter().find(|(name, _)| *name == key)?.1[side]);
     match section {
         // etcd 3.6 has the one exception.
         None => EtcdFlag::named(key).filter(|flag| !is_tls(*flag) || flag.name == "peer-skip-client-san-verification"),
@@ -144,7 +153,12 @@ fn flag_of(section: Option<&str>, key: &str) -> Option<EtcdFlag> {
 }
 
 fn is_tls(flag: EtcdFlag) -> bool {
-    TLS_KEYS.iter().any(|(_, names)| names.contains(&flag.name))
+    tls_key_of(flag).is_some()
+}
+
+/// The key of a TLS flag in its section.
+fn tls_key_of(flag: EtcdFlag) -> Option<&'static str> {
+    TLS_KEYS.iter().find(|(_, names)| names.contains(&flag.name)).map(|(key, _)| *key)
 }
 
 /// A scalar, or a list of them with commas.
