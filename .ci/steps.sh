@@ -265,7 +265,9 @@ step_monitoring() {
 
 step_manifests() {
     with_tools tests/deploy/manifests/run
-    with_tools tests/deploy/manifests/chart
+    # The last release whose chart left the peer port open.
+    need_released_binary dd2b5f45e7a42546c5b29818ec22f85f973a0a20
+    RELEASE="$released" with_tools tests/deploy/manifests/chart
 }
 
 step_packages() {

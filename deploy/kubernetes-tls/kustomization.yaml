@@ -5,7 +5,7 @@
 # After a change, run deploy/kubernetes/roll. New certificates need no restart.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [quorate.yaml, backup.yaml]
+resources: [quorate.yaml, backup.yaml, network-policy.yaml]
 images:
   # Build the image with `make image`, and push it to your registry.
   - {name: quorate, newName: quorate, newTag: latest}

@@ -9,6 +9,23 @@ spec:
   selector:
     matchLabels: {app.kubernetes.io/name: quorate}
 ---
+# It has no role, and no pod runs as it. It exists so that Kubernetes generates the Secret below.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: quorate-peer-token
+  labels: {app.kubernetes.io/name: quorate}
+automountServiceAccountToken: false
+---
+# The peer token. Kubernetes fills it in once, and keeps it when this is applied again.
+apiVersion: v1
+kind: Secret
+type: kubernetes.io/service-account-token
+metadata:
+  name: quorate-peer-token
+  labels: {app.kubernetes.io/name: quorate}
+  annotations: {kubernetes.io/service-account.name: quorate-peer-token}
+---
 # The nodes that form the cluster. Once the ConfigMap quorate-bootstrapped exists, it overrides this list.
 apiVersion: v1
 kind: ConfigMap
@@ -36,6 +53,7 @@ spec:
     - {name: api, port: 8080, targetPort: api}
 ---
 # Any node accepts any request, so clients use this Service and need not know the leader.
+# Until you enable authentication, anyone who can connect to it can read and write all data.
 apiVersion: v1
 kind: Service
 metadata:
@@ -108,6 +126,10 @@ spec:
             - {name: QUORATE_API_ADDR, value: ":8080"}
             - {name: QUORATE_ADVERTISE_CLIENT_URL, value: "$(QUORATE_NAME).quorate-peers:8080"}
             - {name: QUORATE_REPLACE_LOST_MEMBER, value: "true"}
+            - {name: QUORATE_PEER_TOKEN_FILE, value: /peer/token}
+            # Members prove the cluster's own secret, and a joining node the token. So pods can gain or change the token
+            # one at a time.
+            - {name: QUORATE_PEER_TLS, value: accept}
           ports:
             - {name: api, containerPort: 8080}
             - {name: peers, containerPort: 2380}
@@ -137,8 +159,15 @@ spec:
             - {name: data, mountPath: /data}
             # For `quorate revert`.
             - {name: tmp, mountPath: /tmp}
+            - {name: peer, mountPath: /peer, readOnly: true}
       volumes:
         - {name: tmp, emptyDir: {}}
+        - name: peer
+          secret:
+            secretName: quorate-peer-token
+            defaultMode: 0440
+            items:
+              - {key: token, path: token}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -4,4 +4,6 @@ clusterToken: quorate
 # The manifests do not know their namespace.
 clusterDomain: ""
 service: {port: 8080}
+# deploy/kubernetes-tls has authentication.
+auth: {allowAnonymous: true}
 backup: {enabled: true}

@@ -45,9 +45,10 @@ tls:
   layout: kubernetes
   # With the layout quorate: a Secret with ca.pem, root.pem and root-key.pem for the Jobs. Default: existingSecret.
   rootSecret: ""
-  # Reject clients without a certificate. The probes then use the metrics port.
+  # Reject clients without a certificate. The probes then use the metrics port, which also serves /metrics to anyone.
   clientCertAuth: false
 
+# An installation needs auth.enabled, tls.clientCertAuth or auth.allowAnonymous.
 auth:
   # Creates the user root, and requires authentication from the first request on. Setting this to false again does not
   # disable authentication.
@@ -56,8 +57,25 @@ auth:
   existingSecret: ""
   # Instead of existingSecret. Changing this value does not change root's password: run `quorate user passwd root` too.
   rootPassword: ""
-  # Instead of existingSecret, without TLS: at least 16 characters that protect the peer port.
+  # With rootPassword and without TLS: at least 16 characters, instead of the generated peer token.
   peerToken: ""
+  # Permits a cluster in which anyone who can connect can read and write all data. REST clients that reach it by a name
+  # of your own, such as an Ingress's, need that name in extraEnv.QUORATE_ALLOWED_HOSTS.
+  allowAnonymous: false
+
+# A Secret with the key `token`, instead of the peer token that Kubernetes generates if `tls` and `auth` provide no
+# credential for peers.
+peerTokenSecret: ""
+
+# Only the nodes can connect to the peer port, if the network plugin enforces NetworkPolicies.
+networkPolicy:
+  enabled: true
+  # Who else can connect to the peer port, such as members outside this release. Items of a NetworkPolicy's `from`.
+  peers: []
+  # Who can connect to the other ports, besides the nodes and the chart's Jobs. Include your Prometheus.
+  clients: []
+  # Without `clients`, anyone can. Policies only add to each other, so set this to false if yours select the clients.
+  allowAll: true
 
 metrics:
   # Serves /metrics at port 2381, without TLS or authentication. The client port always serves it, with both.

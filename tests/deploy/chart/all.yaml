@@ -6,6 +6,9 @@ service: {type: LoadBalancer, port: 12379, annotations: {a: b}}
 storage: {size: 50Gi, className: fast}
 tls: {enabled: true, existingSecret: certificates, layout: quorate, clientCertAuth: true}
 auth: {enabled: true, rootPassword: secret}
+networkPolicy:
+  clients: [{namespaceSelector: {matchLabels: {team: shop}}}]
+  peers: [{ipBlock: {cidr: 10.0.0.4/32}}]
 metrics:
   enabled: true
   serviceMonitor: {enabled: true, labels: {release: prometheus}}

@@ -5,7 +5,7 @@
 The pod of a StatefulSet gets its address from /etc/hosts, and a volume claim is a folder in ./volumes. A claim is bound
 when a pod uses it. A pod does not run while there is a file ./broken/POD. The file ./events gets a line whenever a
 running pod is stopped on request: its name, and how many others of its StatefulSet were ready. ./POD.env has the
-variables of a pod.
+variables of a pod. An image with the tag `released` is the binary that the variable RELEASE names.
 """
 
 import base64
@@ -52,6 +52,8 @@ def mount_secret(folder, source):
     """As a kubelet does: each file is a link through `..data`, and that link is replaced when the secret changes."""
     secret = call("GET", f"{NAMESPACE}/secrets/{source['secretName']}")
     version = f"..{secret['metadata']['resourceVersion']}"
+    if "data" not in secret:
+        raise OSError(f"the secret {source['secretName']} is still empty")
     if not os.path.exists(f"{folder}/{version}"):
         files = {item["path"]: secret["data"][item["key"]] for item in source.get("items", [])} or secret["data"]
         os.makedirs(f"{folder}/{version}")
@@ -105,8 +107,9 @@ def start(pod, container):
     variables |= {key: here(value) for key, value in variables_of(pod, container).items()}
     with open(f"{name}.env", "w") as file:
         file.writelines(f"{key}={value}\n" for key, value in variables.items())
+    image = os.environ["RELEASE"] if container["image"].endswith(":released") else binary
     with open(f"{name}.log", "a") as log:
-        return subprocess.Popen([binary, *map(here, container.get("args", []))], env=variables, stdout=log, stderr=log)
+        return subprocess.Popen([image, *map(here, container.get("args", []))], env=variables, stdout=log, stderr=log)
 
 
 def is_ready(pod):

@@ -103,6 +103,17 @@ has_ready_after_admission() { # <pod>
     grep -q "was admitted to cluster" "$1.log" && has_ready 3/3
 }
 
+# rejects_a_stranger: a node that has the cluster token, which is no secret, but no credential for peers.
+rejects_a_stranger() {
+    start stranger "$binary" --name stranger --data-dir "$(mktemp -d -p .)" --api-addr 127.0.3.1:2379 \
+        --peer-url 127.0.3.1:2380 --join "$cluster-0.$cluster-peers:2380" \
+        "--initial-cluster-token=$(sed -n 's/^QUORATE_INITIAL_CLUSTER_TOKEN=//p' "$cluster-0.env")"
+    within 120 "a node without the peer token is told to wait" grep -q "member add" stranger.log
+    stop stranger
+    rm stranger.log
+    within 120 "it has not joined" has_voters 3
+}
+
 # forms_no_cluster <pods...>: each has asked an empty node for admission, which a node that may bootstrap never does.
 forms_no_cluster() {
     local pod
@@ -146,6 +157,7 @@ start kube-apiserver kube-apiserver --etcd-servers="$endpoints" --bind-address=1
     --service-account-key-file=accounts.key --service-account-signing-key-file=accounts.key
 within 120 "the API server is ready" kubectl get --raw /readyz
 start controllers kube-controller-manager --kubeconfig=kubeconfig --secure-port=0 --leader-elect=false \
-    --controllers=statefulset,disruption,job,serviceaccount,pvc-protection,garbagecollector
+    --service-account-private-key-file=accounts.key \
+    --controllers=statefulset,disruption,job,serviceaccount,serviceaccount-token,pvc-protection,garbagecollector
 start kubelet python3 "$here/kubelet.py" https://127.0.0.1:6443 "$binary"
 kubectl label namespace default pod-security.kubernetes.io/enforce=restricted >/dev/null

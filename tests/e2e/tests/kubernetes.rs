@@ -24,6 +24,7 @@ fn between<'a>(text: &'a str, from: &str, to: &str) -> &'a str {
 
 const NODES: &str = "deploy/kubernetes/quorate.yaml";
 const BACKUP: &str = "deploy/kubernetes/backup.yaml";
+const POLICY: &str = "deploy/kubernetes/network-policy.yaml";
 const BOOTSTRAPPED: &str = "deploy/kubernetes/once-ready/bootstrapped.yaml";
 const WITH_TLS: &str = "deploy/kubernetes-tls/quorate.yaml";
 
@@ -34,12 +35,16 @@ const VERSIONS: [&str; 2] = ["1.30.0", "1.37.0"];
 fn manifests_match_the_schemas() {
     for version in VERSIONS {
         let mut validate = Command::new("kubernetes-validate");
-        match validate.args(["--strict", "--kubernetes-version", version]).args([NODES, BACKUP].map(path)).output() {
+        match validate
+            .args(["--strict", "--kubernetes-version", version])
+            .args([NODES, BACKUP, POLICY].map(path))
+            .output()
+        {
             Ok(output) => {
                 let text =
                     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
                 assert!(output.status.success(), "{text}");
-                assert_eq!(text.matches(" passed for resource ").count(), 7, "{text}");
+                assert_eq!(text.matches(" passed for resource ").count(), 10, "{text}");
             }
             Err(error) => {
                 return e2e::skip(format_args!(

@@ -32,6 +32,54 @@ quorate/{{ .Release.Namespace }}/{{ include "quorate.name" . }}
 {{- if and .Values.auth.enabled (not (and .Values.tls.enabled (eq .Values.tls.layout "quorate"))) }}true{{ end }}
 {{- end }}
 
+{{/* Not empty if anyone who can connect can use the client port, unless someone runs `quorate auth enable`. */}}
+{{- define "quorate.isOpen" -}}
+{{- if not (or .Values.auth.enabled .Values.tls.clientCertAuth) }}true{{ end }}
+{{- end }}
+
+{{/* Not empty if the peer token is in the Secret of `auth`. */}}
+{{- define "quorate.hasAuthPeerToken" -}}
+{{- $auth := .Values.auth }}
+{{- if and $auth.enabled (not .Values.tls.enabled) (or $auth.existingSecret $auth.peerToken) }}true{{ end }}
+{{- end }}
+
+{{/* The Secret with the peer token of a release that has no other credential for peers, or nothing. */}}
+{{- define "quorate.peerTokenSecret" -}}
+{{- $env := .Values.extraEnv | default dict }}
+{{- $isInEnv := or (hasKey $env "QUORATE_PEER_TOKEN_FILE") (hasKey $env "QUORATE_PEER_CERT_FILE") }}
+{{- if not (or .Values.tls.enabled (include "quorate.hasAuthPeerToken" .) $isInEnv) -}}
+{{ .Values.peerTokenSecret | default (printf "%s-peer-token" (include "quorate.name" .)) }}
+{{- end }}
+{{- end }}
+
+{{/* The value `networkPolicy`, as YAML. `helm upgrade --reuse-values` from an earlier chart omits its defaults. */}}
+{{- define "quorate.networkPolicy" -}}
+{{- $given := .Values.networkPolicy | default dict -}}
+enabled: {{ dig "enabled" true $given }}
+admitsAll: {{ and (dig "allowAll" true $given) (not $given.clients) }}
+clients: {{ $given.clients | default list | toJson }}
+peers: {{ $given.peers | default list | toJson }}
+{{- end }}
+
+{{/* The labels of the nodes' pods, as YAML. */}}
+{{- define "quorate.podLabels" -}}
+{{ toYaml (merge (dict "app.kubernetes.io/name" (include "quorate.name" .)) .Values.podLabels) }}
+{{- end }}
+
+{{/* Takes selector and labels. Not empty if the label selector matches. */}}
+{{- define "quorate.selects" -}}
+{{- $labels := .labels }}
+{{- $matches := true }}
+{{- range $key, $value := .selector.matchLabels }}
+{{- $matches = and $matches (hasKey $labels $key) (eq (get $labels $key) $value) }}
+{{- end }}
+{{- range .selector.matchExpressions }}
+{{- $isFound := and (hasKey $labels .key) (or (not .values) (has (get $labels .key) .values)) }}
+{{- $matches = and $matches (eq $isFound (has .operator (list "In" "Exists"))) }}
+{{- end }}
+{{- if $matches }}true{{ end }}
+{{- end }}
+
 {{/* Not empty if the nodes open the metrics port. */}}
 {{- define "quorate.hasMetricsPort" -}}
 {{- if or .Values.metrics.enabled .Values.tls.clientCertAuth }}true{{ end }}

@@ -38,9 +38,31 @@
   {{- fail "auth.enabled needs a password for root: set auth.existingSecret or auth.rootPassword" }}
 {{- else if and $tls.enabled $auth.peerToken }}
   {{- fail "with tls.enabled, peers use certificates: remove auth.peerToken" }}
-{{- else if and (not $tls.enabled) (lt (len (trim $auth.peerToken)) 16) }}
-  {{- fail (cat "anyone could bypass authentication at the peer port: set tls.enabled, or an auth.peerToken of at"
-    "least 16 characters") }}
+{{- else if and $auth.peerToken (lt (len (trim $auth.peerToken)) 16) }}
+  {{- fail "auth.peerToken needs at least 16 characters: lengthen it, or remove it to get a generated one" }}
+{{- end }}
+{{- if and .Values.peerTokenSecret (not (include "quorate.peerTokenSecret" .)) }}
+  {{- fail "peers already have a certificate or a token from tls, auth or extraEnv: remove peerTokenSecret" }}
+{{- end }}
+
+{{- /* Only an upgrade of a release that is open already needs no value. Argo CD always renders an installation. */}}
+{{- if and (include "quorate.isOpen" .) (not $auth.allowAnonymous) }}
+  {{- $opens := .Release.IsInstall }}
+  {{- /* Without access to the cluster, `lookup` does not even return an empty list. */}}
+  {{- if and (not $opens) (lookup "apps/v1" "StatefulSet" $namespace "") }}
+    {{- /* The upgrade of a parent chart can install this one. */}}
+    {{- $running := lookup "apps/v1" "StatefulSet" $namespace $name }}
+    {{- $opens = not $running }}
+    {{- range dig "spec" "template" "spec" "containers" list $running }}
+      {{- range .env }}
+        {{- $opens = or $opens (has .name (list "QUORATE_ROOT_PASSWORD_FILE" "QUORATE_CLIENT_CERT_AUTH")) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+  {{- if $opens }}
+    {{- fail (cat "with these values, anyone who can connect could read and write all data: set auth.enabled or"
+      "tls.clientCertAuth. For an open cluster, or to keep one open, set auth.allowAnonymous=true") }}
+  {{- end }}
 {{- end }}
 
 {{- if and $metrics.serviceMonitor.enabled (not $metrics.enabled) }}
@@ -141,6 +163,18 @@
   {{- if and $token (ne $token (include "quorate.token" $)) }}
     {{- fail (cat "the cluster has the token" (quote $token) "and admits no pod with another:"
       "set clusterToken to it") }}
+  {{- end }}
+{{- end }}
+
+{{- $policy := include "quorate.networkPolicy" . | fromYaml }}
+{{- if and $policy.enabled $policy.admitsAll }}
+  {{- $labels := include "quorate.podLabels" . | fromYaml }}
+  {{- range (lookup "networking.k8s.io/v1" "NetworkPolicy" $namespace "").items }}
+    {{- $selects := include "quorate.selects" (dict "selector" (.spec.podSelector | default dict) "labels" $labels) }}
+    {{- if and $selects (has "Ingress" .spec.policyTypes) (ne .metadata.name (print $name "-peers")) }}
+      {{- fail (cat "the NetworkPolicy" .metadata.name "restricts who can connect to the pods, and the chart's would"
+        "admit anyone: set networkPolicy.allowAll=false, or list networkPolicy.clients") }}
+    {{- end }}
   {{- end }}
 {{- end }}
 

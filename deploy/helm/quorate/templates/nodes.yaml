@@ -2,6 +2,7 @@
 {{- $port := int .Values.service.port }}
 {{- $tls := .Values.tls }}
 {{- $archive := include "quorate.archive" . | fromYaml }}
+{{- $peerTokenSecret := include "quorate.peerTokenSecret" . }}
 {{- $domain := "" }}
 {{- with .Values.clusterDomain }}
 {{- $domain = printf ".%s.svc.%s" $.Release.Namespace . }}
@@ -31,6 +32,9 @@ spec:
     {{- end }}
 ---
 # Any node accepts any request, so clients use this Service and need not know the leader.
+{{- if include "quorate.isOpen" . }}
+# Until you enable authentication, anyone who can connect to it can read and write all data.
+{{- end }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -47,6 +51,26 @@ spec:
   selector: {app.kubernetes.io/name: {{ $name }}}
   ports:
     - {name: api, port: {{ $port }}, targetPort: api}
+{{- if and $peerTokenSecret (not .Values.peerTokenSecret) }}
+{{- /* Helm's random values change whenever `lookup` finds nothing, as under Argo CD, and a manifest has none. */}}
+---
+# It has no role, and no pod runs as it. It exists so that Kubernetes generates the Secret below.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $peerTokenSecret }}
+  labels: {app.kubernetes.io/name: {{ $name }}}
+automountServiceAccountToken: false
+---
+# The peer token. Kubernetes fills it in once, and keeps it when this is applied again.
+apiVersion: v1
+kind: Secret
+type: kubernetes.io/service-account-token
+metadata:
+  name: {{ $peerTokenSecret }}
+  labels: {app.kubernetes.io/name: {{ $name }}}
+  annotations: {kubernetes.io/service-account.name: {{ $peerTokenSecret }}}
+{{- end }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -88,7 +112,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- toYaml (merge (dict "app.kubernetes.io/name" $name) .Values.podLabels) | nindent 8 }}
+        {{- include "quorate.podLabels" . | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
@@ -146,8 +170,15 @@ spec:
             {{- end }}
             {{- if .Values.auth.enabled }}
             - {name: QUORATE_ROOT_PASSWORD_FILE, value: /auth/root-password}
-            {{- if not $tls.enabled }}
+            {{- end }}
+            {{- if include "quorate.hasAuthPeerToken" . }}
             - {name: QUORATE_PEER_TOKEN_FILE, value: /auth/peer-token}
+            {{- else if $peerTokenSecret }}
+            - {name: QUORATE_PEER_TOKEN_FILE, value: /peer/token}
+            {{- if not (hasKey (.Values.extraEnv | default dict) "QUORATE_PEER_TLS") }}
+            # Members prove the cluster's own secret, and a joining node the token. So pods can gain or change the token
+            # one at a time.
+            - {name: QUORATE_PEER_TLS, value: accept}
             {{- end }}
             {{- end }}
             {{- if include "quorate.usesPassword" . }}
@@ -195,6 +226,9 @@ spec:
             {{- if .Values.auth.enabled }}
             - {name: auth, mountPath: /auth, readOnly: true}
             {{- end }}
+            {{- if $peerTokenSecret }}
+            - {name: peer, mountPath: /peer, readOnly: true}
+            {{- end }}
             {{- if $archive.url }}
             {{- include "quorate.bucketMounts" $archive | trim | nindent 12 }}
             {{- end }}
@@ -204,8 +238,15 @@ spec:
         - {name: secrets, secret: {secretName: {{ $tls.existingSecret }}, defaultMode: 0440}}
         {{- end }}
         {{- if .Values.auth.enabled }}
-        {{- $keys := $tls.enabled | ternary (list "root-password") (list "root-password" "peer-token") }}
+        {{- $keys := list "root-password" }}
+        {{- if include "quorate.hasAuthPeerToken" . }}
+        {{- $keys = append $keys "peer-token" }}
+        {{- end }}
         {{- $volume := dict "name" "auth" "secret" (include "quorate.authSecret" .) "keys" $keys }}
+        {{- include "quorate.secretVolume" $volume | nindent 8 }}
+        {{- end }}
+        {{- if $peerTokenSecret }}
+        {{- $volume := dict "name" "peer" "secret" $peerTokenSecret "keys" (list "token") }}
         {{- include "quorate.secretVolume" $volume | nindent 8 }}
         {{- end }}
         {{- if $archive.url }}
