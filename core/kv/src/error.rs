@@ -52,7 +52,8 @@ pub enum KvError {
     /// A `CORRUPT` alarm is raised.
     #[error("corrupt cluster")]
     Corrupt = 15,
-    /// The [`MemberRegistry`](crate::MemberRegistry) was changed since it was read.
+    /// The [`MemberRegistry`](crate::MemberRegistry) was changed since it was read, or initial settings have come too
+    /// late.
     #[error("the members or alarms were changed at the same time; try again")]
     Outdated = 16,
     /// A transaction exceeds the [work budget](crate::Settings::work_max).

@@ -48,8 +48,8 @@
 //! The first byte of a row's key gives its kind, and the module that owns the kind documents its format. Integers are
 //! little-endian, unless they order rows. A changed format needs a new first byte, or a flag in the record.
 //!
-//! The store keeps a history from the first command that [needs one](KvCommand::starts_history). The history goes back
-//! as far as [`Retention`] allows, or to the last compaction.
+//! The store keeps a history from its first write, or from an earlier command that
+//! [needs one](KvCommand::starts_history). It goes back as far as [`Retention`] allows, or to the last compaction.
 
 pub mod api;
 pub mod auth;
@@ -88,7 +88,9 @@ mod txn;
 mod version;
 
 pub use self::backup::LastBackup;
-pub use self::command::{Condition, KvCommand, KvOutcome, KvResponse, Malformed, PutCommand};
+pub use self::command::{
+    Condition, KvCommand, KvOutcome, KvResponse, LimitsChange, Malformed, PutCommand, RetentionChange,
+};
 #[doc(hidden)]
 pub use self::cutover::EtcdOrigin;
 pub use self::cutover::{Cutover, public_cluster_id};
@@ -128,7 +130,7 @@ pub use self::txn::replay::{DroppedResponse, replay_txn};
 pub use self::txn::{WRITE_RESPONSE_BYTES_MAX, read_short_txn, read_short_txn_within, read_txn, read_txn_within};
 pub use self::version::{
     V0_DOCUMENTS, V1_HISTORY, V2_QUOTAS, V3_AUTH, V4_WORK_BUDGET, V5_ONE_PUT_ENCODING, V6_ETCD_MIGRATION,
-    V7_COMPACTION_PACE, V8_ARCHIVE_RESTORE,
+    V7_COMPACTION_PACE, V8_ARCHIVE_RESTORE, V9_COMPLETE_HISTORY,
 };
 
 #[doc(hidden)]

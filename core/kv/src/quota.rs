@@ -66,6 +66,9 @@ pub(crate) struct Quota {
     pub(crate) corrupt: bool,
     /// Whether `added` still lacks the data that predates the first settings.
     pub(crate) is_counting: bool,
+    /// Whether the size limit of the history stays below the quota. The first write of machine version 9 sets it, so
+    /// that readers of the state need not know the version.
+    pub(crate) bounds_history: bool,
 }
 
 impl Quota {
@@ -75,7 +78,8 @@ impl Quota {
             bytes.put_u64_le(self.freed);
             bytes.put_u64_le(self.exempt);
             bytes.put_u32_le(self.settings.map_or(0, |settings| settings.txn_ops_max));
-            bytes.put_u8(u8::from(self.no_space) | u8::from(self.corrupt) << 1 | u8::from(self.is_counting) << 2);
+            let alarms = u8::from(self.no_space) | u8::from(self.corrupt) << 1;
+            bytes.put_u8(alarms | u8::from(self.is_counting) << 2 | u8::from(self.bounds_history) << 3);
             if self.work_max() != Settings::WORK_MAX {
                 bytes.put_u64_le(self.work_max().rows);
                 bytes.put_u64_le(self.work_max().bytes);
@@ -95,7 +99,8 @@ impl Quota {
         let no_space = flags & 1 != 0;
         let corrupt = flags & 2 != 0;
         let is_counting = flags & 4 != 0;
-        Some(Self { settings, freed, exempt, no_space, corrupt, is_counting })
+        let bounds_history = flags & 8 != 0;
+        Some(Self { settings, freed, exempt, no_space, corrupt, is_counting, bounds_history })
     }
 
     pub(crate) fn txn_ops_max(self) -> u32 {

@@ -23,3 +23,6 @@ pub const V6_ETCD_MIGRATION: u32 = 6;
 pub const V7_COMPACTION_PACE: u32 = 7;
 /// Machine version 8 lets a restore from an archive jump past the revisions of all earlier clusters.
 pub const V8_ARCHIVE_RESTORE: u32 = 8;
+/// Machine version 9 starts the history with the first write, keeps its size limit below the quota, and
+/// [changes single settings](crate::LimitsChange) atomically.
+pub const V9_COMPLETE_HISTORY: u32 = 9;

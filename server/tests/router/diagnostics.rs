@@ -18,7 +18,7 @@ async fn start_history(server: &Server) {
 }
 
 #[tokio::test]
-async fn usage_without_history_counts_new_keys_and_starts_no_history() {
+async fn usage_counts_the_growth_and_the_history_of_plain_writes() {
     let server = Server::start().await;
     for key in ["big/1", "big/2", "top"] {
         server.put(&format!("/kv/{key}"), "1").await.ok();
@@ -27,8 +27,9 @@ async fn usage_without_history_counts_new_keys_and_starts_no_history() {
     server.put("/kv/big/1", "2").await.ok();
     server.put("/kv/%1B/x/y", "3").await.ok();
     let usage = server.get("/cluster/usage").await.ok().json();
-    let rows = [row("%1B/", 1, ROW + 6, 0, ROW + 6), row("big/", 2, 2 * (ROW + 6), 0, 0), row("", 1, ROW + 4, 0, 0)];
-    assert_eq!((&usage["prefixes"], &usage["exact"], &usage["revision"]), (&json!(rows), &json!(false), &json!(5)));
+    let rows =
+        [row("%1B/", 1, ROW + 6, 0, ROW + 6), row("big/", 2, 2 * (ROW + 6), ROW + 6, 0), row("", 1, ROW + 4, 0, 0)];
+    assert_eq!((&usage["prefixes"], &usage["exact"], &usage["revision"]), (&json!(rows), &json!(true), &json!(5)));
     let below = server.get("/cluster/usage?prefix=%1B/").await.ok().json();
     assert_eq!(below["prefixes"], json!([row("%1B/x/", 1, ROW + 6, 0, ROW + 6)]));
 }

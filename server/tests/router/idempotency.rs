@@ -24,7 +24,6 @@ async fn retry_returns_the_cached_response_and_changes_nothing() {
     for (number, (method, uri, header, status)) in writes.into_iter().enumerate() {
         let first = server.send_with(method, uri, &[header, ("idempotency-key", &number.to_string())], "1").await;
         assert_eq!((first.status, first.header(REPLAYED)), (status, None), "{}", first.text());
-        assert_eq!(server.keeps_history().await, number >= 3, "the key alone needs none");
         firsts.push(first);
     }
     for (number, ((method, uri, header, _), first)) in writes.into_iter().zip(firsts).enumerate() {

@@ -23,10 +23,6 @@ impl Server {
         self.get(&format!("/kv?{query}")).await.ok().json()
     }
 
-    pub(crate) async fn keeps_history(&self) -> bool {
-        !self.get("/cluster/history").await.ok().json()["begins"].is_null()
-    }
-
     /// Drops the history before now.
     async fn compact(&self) {
         let revision = self.list("limit=1").await["revision"].as_i64().expect("a revision");
@@ -89,7 +85,6 @@ async fn raw_bytes_round_trip_with_their_content_type() {
         assert_eq!((read.text(), read.header("content-type")), (value, Some(kind)));
         let item = &server.list("limit=all").await["items"][0];
         assert_eq!((item["value_base64"].as_str(), item["value"] == json!([1])), (base64, kind == "application/json"));
-        assert_eq!(server.keeps_history().await, base64.is_some(), "a document needs none");
     }
     server.send_with("PUT", "/kv/a", &[RAW, ("if-match", "\"3\"")], "x").await.not_applied(412, "precondition-failed");
     assert_eq!(server.send_with("PUT", "/kv/a", &[RAW, ("if-match", "\"4\"")], "x").await.ok().tag(), Some(5));
@@ -146,8 +141,6 @@ async fn a_prefix_is_deleted_in_one_revision() {
 async fn the_pages_of_a_pinned_listing_have_one_revision() {
     let server = Server::start().await;
     server.put_all(&["a", "b", "c"]).await;
-    server.list("limit=1").await;
-    assert!(!server.keeps_history().await);
     let first = server.list("limit=1&revision=now").await;
     let next = first["next"].as_str().expect("there are more");
     server.delete("/kv/b").await.ok();
@@ -213,6 +206,8 @@ async fn unlimited_listing_is_streamed_at_one_revision() {
 async fn old_revisions_and_key_history_are_readable() {
     let server = Server::start().await;
     server.put_all(&["a", "a"]).await;
+    assert_eq!(server.get("/kv/a?revision=1").await.ok().tag(), Some(1));
+    server.compact().await;
     assert_eq!(server.get("/kv/a?revision=1").await.problem(410, "compacted")["begins"], 2);
     server.put("/kv/a", "{ \"n\": 1.50 }").await.ok();
     server.delete("/kv/a").await.ok();

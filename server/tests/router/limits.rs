@@ -258,3 +258,30 @@ async fn plain_readyz_fails_at_a_learner_until_it_is_promoted() {
     until("it is promoted", async || leader.node.promote_member("n2").await.is_ok()).await;
     until("it is ready", async || learner.get("/readyz").await.status == 200).await;
 }
+
+#[tokio::test]
+async fn concurrent_changes_of_different_settings_all_take_effect() {
+    let server = Server::start().await;
+    for (path, fields) in
+        [("/cluster/history", ["keep_seconds", "keep_bytes"]), ("/cluster/limits", ["quota_bytes", "txn_rows_max"])]
+    {
+        let [first, second] = fields.map(|field| server.put(path, json!({ field: 2_000_000 }).to_string()));
+        let (first, second) = tokio::join!(first, second);
+        first.ok();
+        second.ok();
+        let settings = server.get(path).await.ok().json();
+        assert!(fields.iter().all(|field| settings[field] == 2_000_000), "{settings}");
+    }
+}
+
+#[tokio::test]
+async fn history_does_not_fill_a_small_quota() {
+    let server = Server::start().await;
+    // A change of the age must not fix the size at its current default.
+    server.put("/cluster/history", r#"{"keep_seconds": 86400}"#).await.ok();
+    server.put("/cluster/limits", r#"{"quota_bytes": 20000}"#).await.ok();
+    for _ in 0..50 {
+        server.put("/kv/a", json!("x".repeat(900)).to_string()).await.ok();
+    }
+    assert_eq!(server.get("/cluster/history").await.ok().json()["keep_bytes"], 5_000);
+}

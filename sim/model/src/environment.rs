@@ -15,6 +15,8 @@ pub struct Environment {
     pub nodes: BTreeMap<u64, NodeOptions>,
     /// The settings that the nodes propose for a cluster that has no limits yet.
     pub initial: Option<(Limits, Retention)>,
+    /// Whether the cluster starts on the machine version of an earlier release.
+    pub starts_on_release: bool,
     /// The leader periodically compacts all but this many revisions.
     pub revision_retention: Option<i64>,
     /// Whether the clock of a node may jump ahead, which shortens its timers.

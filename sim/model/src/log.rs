@@ -24,7 +24,7 @@ pub struct Entry {
 pub enum ModelCommand {
     /// A write, and the state machine's error, if any.
     Request(Request, Option<Rejection>),
-    /// Binds the store to a cluster, and starts its history.
+    /// Binds the store to a cluster, and starts its history if no write has.
     Init { cluster: u64 },
     /// A backup of the entries so far is restored. The later entries and all calls are those of the new cluster.
     Restore,
@@ -44,6 +44,8 @@ pub enum ModelCommand {
 pub struct Observed {
     pub revision: i64,
     pub compacted: i64,
+    /// The size limit of the history.
+    pub keep_bytes: u64,
     /// The leases that exist after a tick.
     pub leases: Vec<i64>,
     /// What counts against the quota, if the store knows it.

@@ -56,6 +56,7 @@ impl TestRun {
         let observed = Observed {
             revision: self.state.mvcc.revision,
             compacted: self.state.mvcc.compacted,
+            keep_bytes: self.state.settings.retention().keep_bytes,
             used_bytes: self.state.used_bytes(),
             ..Observed::default()
         };

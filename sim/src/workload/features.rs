@@ -14,10 +14,13 @@ use quorate_sim::plan::RunPlan;
 
 use crate::applications::Activities;
 
-/// The machine versions of the releases.
+/// The machine versions of the earlier releases, and that of the last one.
 const RELEASED_VERSIONS: [u32; 2] = [0, 3];
-/// How many of 1000 plans with upgrades, which are half of all, start on a release.
+const LAST_RELEASED_VERSION: u32 = 8;
+/// How many of 1000 plans with upgrades, which are half of all, start on an earlier release.
 const RELEASED_PER_MILLE: u32 = 400;
+/// How many of 1000 other plans with upgrades start on the last release.
+const LAST_RELEASED_PER_MILLE: u32 = 300;
 /// How many of 1000 plans keep only features that need no history. Independent draws would hardly ever give one.
 const NO_HISTORY_PER_MILLE: u32 = 60;
 /// The same for plans with a short log. Only plain writes have enough bytes to fill it.
@@ -91,7 +94,12 @@ impl Features {
     pub(super) fn of_version(plan: &RunPlan) -> Self {
         let mut rng = SplitMix::labelled(plan.seed, "machine version");
         let is_released = plan.setup.upgrades && rng.chance(RELEASED_PER_MILLE);
-        Self { first_version: is_released.then(|| RELEASED_VERSIONS[rng.below(2) as usize]), ..Self::default() }
+        let first_version = if is_released {
+            Some(RELEASED_VERSIONS[rng.below(2) as usize])
+        } else {
+            (plan.setup.upgrades && rng.chance(LAST_RELEASED_PER_MILLE)).then_some(LAST_RELEASED_VERSION)
+        };
+        Self { first_version, ..Self::default() }
     }
 
     pub(super) fn draw(plan: &RunPlan) -> Self {

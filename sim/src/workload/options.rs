@@ -62,6 +62,7 @@ pub(super) fn environment(setup: &Setup, nodes: impl Iterator<Item = u64>) -> En
     let revision_retention = revision_retention.map(u64::cast_signed);
     let has_clock_steps = setup.plan.has_clock_steps();
     let mut environment = Environment { initial, revision_retention, has_clock_steps, ..Environment::default() };
+    environment.starts_on_release = setup.features.first_version.is_some();
     environment.clock_step_gain_max = setup.plan.clock_step_gain_max();
     environment.thresholds = thresholds(&setup.plan);
     environment.evicts_failures = setup.plan.knobs.contains_key("login.throttle_entries_max");

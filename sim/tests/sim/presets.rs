@@ -29,8 +29,8 @@ fn plan_records_the_features_of_its_clients() {
 }
 
 #[test]
-fn plan_without_a_preset_keeps_a_store_without_history() {
+fn plan_without_a_preset_makes_plain_writes() {
     let plan = RunPlan::draw(3);
     assert!(!plan.to_text().contains("api"), "older plans stay as they are");
-    assert_eq!(run(&plan, 0).stats.reached.get("stores that never kept a history"), Some(&1));
+    assert_eq!(run(&plan, 0).stats.reached.get("histories that a write started"), Some(&1));
 }

@@ -115,3 +115,29 @@ fn in_memory_node_without_quorum_serves_a_stale_backup() {
     let found = node.client().get("a", false).done().expect("a healthy cluster").found;
     assert_eq!(found.expect("it was written").value, "1");
 }
+
+#[test]
+fn backup_taken_just_after_a_restore_repeats_no_fencing_token() {
+    let mut cluster = Cluster::started("restore-twice", 1);
+    cluster.put(0, "a", "1");
+    let directory = cluster.directory().path().to_owned();
+    let node = &mut cluster.nodes[0];
+    let mut tokens = Vec::new();
+    for round in 0..3 {
+        let file = directory.join(format!("backup-{round}"));
+        let mut backup = quorate();
+        backup.arg("backup").arg(&file).args(["--api", &format!("127.0.0.1:{}", node.api_port)]);
+        assert_eq!(output(backup).status.code(), Some(0));
+        let lock = http::Client::new(node.api_port, DEADLINE).send("POST", "/locks/job", None).expect("a response");
+        tokens.push(lock.json()["token"].as_u64().expect("a token"));
+
+        node.kill();
+        node.data_dir = directory.join(format!("restored-{round}"));
+        let mut restore = quorate();
+        restore.arg("restore").arg(&file).arg("--data-dir").arg(&node.data_dir);
+        assert_eq!(output(restore).status.code(), Some(0));
+        start_node(node, &[]);
+        node.wait_ready();
+    }
+    assert!(tokens.is_sorted_by(|earlier, later| earlier < later), "{tokens:?}");
+}

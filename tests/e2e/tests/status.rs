@@ -105,7 +105,7 @@ fn every_node_reports_the_last_backup_after_a_restart() {
         assert!(metric(node, "quorate_last_backup_timestamp_seconds") > 1_700_000_000);
     }
     let history = http::get(cluster.nodes[0].api_port, "/cluster/history").expect("a response").json();
-    assert!(history["revision"] == 1 && history["begins"].is_null(), "{history}");
+    assert!(history["revision"] == 1 && history["begins"] == 1, "{history}");
 }
 
 #[test]

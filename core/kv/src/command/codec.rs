@@ -42,6 +42,8 @@ impl KvCommand {
                 let work_max = (work_max != Settings::WORK_MAX).then_some(proto::Pair(work_max.rows, work_max.bytes));
                 proto::Kind::SetLimits(proto::Limits { quota_bytes, txn_ops_max, work_max })
             }
+            Self::ChangeRetention(change) => proto::Kind::ChangeRetention(change),
+            Self::ChangeLimits(change) => proto::Kind::ChangeLimits(change),
             Self::RecordFlags(flags) => proto::Kind::RecordFlags(flags),
             Self::SetMembers(registry) => proto::Kind::SetMembers(registry),
             Self::RecordBackup(backup) => proto::Kind::RecordBackup(backup),
@@ -95,6 +97,8 @@ impl KvCommand {
                 let settings = Settings::new(quota_bytes, txn_ops_max);
                 Self::SetLimits(settings.with_work_max(work_max.unwrap_or(Settings::WORK_MAX)))
             }
+            proto::Kind::ChangeRetention(change) => Self::ChangeRetention(change),
+            proto::Kind::ChangeLimits(change) => Self::ChangeLimits(change),
             proto::Kind::RecordFlags(flags) => Self::RecordFlags(flags),
             proto::Kind::SetMembers(registry) => Self::SetMembers(registry),
             proto::Kind::RecordBackup(backup) => Self::RecordBackup(backup),

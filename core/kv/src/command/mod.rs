@@ -8,14 +8,16 @@ mod codec;
 mod condition;
 pub(crate) mod legacy;
 mod proto;
+mod settings;
 
 use bytes::Bytes;
 
 pub use self::condition::Condition;
+pub use self::settings::{LimitsChange, RetentionChange};
 use crate::api::{KeyValue, PutRequest, TxnRequest, TxnResponse};
 use crate::{
     Document, KvError, LastBackup, MemberRegistry, Retention, Settings, V0_DOCUMENTS, V1_HISTORY, V2_QUOTAS,
-    V4_WORK_BUDGET, V6_ETCD_MIGRATION,
+    V4_WORK_BUDGET, V6_ETCD_MIGRATION, V9_COMPLETE_HISTORY,
 };
 
 /// A write to the store.
@@ -65,6 +67,10 @@ pub enum KvCommand {
     SetRetention(Retention),
     /// Sets the quota and the transaction limits.
     SetLimits(Settings),
+    /// Changes some limits of automatic compaction.
+    ChangeRetention(RetentionChange),
+    /// Changes some of the quota and the transaction limits.
+    ChangeLimits(LimitsChange),
     /// Records the flags with which a member has started. Those that have changed since its last start change the
     /// limits. No alarm rejects it.
     RecordFlags(crate::MemberFlags),
@@ -77,8 +83,8 @@ pub enum KvCommand {
         /// The result of [`uncounted_bytes`](crate::uncounted_bytes).
         bytes: u64,
     },
-    /// Sizes the default retention of a store whose history is still empty: an eighth of the volume, and at most a
-    /// quarter of a quota above 4 GiB.
+    /// Sizes the default retention of a new history, which is empty or not yet [bound](Self::Init) to a cluster: an
+    /// eighth of the volume, and at most a quarter of the quota.
     SetVolumeSize {
         /// The size of the volume.
         bytes: u64,
@@ -160,6 +166,7 @@ impl KvCommand {
         match self {
             Self::Put(put) => legacy::put_version(put),
             Self::Delete { .. } => V0_DOCUMENTS,
+            Self::ChangeRetention(_) | Self::ChangeLimits(_) => V9_COMPLETE_HISTORY,
             Self::RecordFlags(_) => V6_ETCD_MIGRATION,
             Self::SetLimits(settings) if settings.work_max != Settings::WORK_MAX => V4_WORK_BUDGET,
             Self::AddUsage { .. } | Self::SetVolumeSize { .. } => V4_WORK_BUDGET,
@@ -169,8 +176,9 @@ impl KvCommand {
         }
     }
 
-    /// Whether the command makes the store keep a history from now on. A store that only gets JSON documents without
-    /// leases, and deletes of single keys, does not pay for one.
+    /// Whether the command starts the history before it is applied, which takes an empty store to revision 1. The put
+    /// of a JSON document without a lease and the delete of a single key do not: from
+    /// [version 9](V9_COMPLETE_HISTORY) on they start it if they change a key, and in earlier versions never.
     pub fn starts_history(&self) -> bool {
         match self {
             Self::Put(put) => !put.is_plain_document(),

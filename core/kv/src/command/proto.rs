@@ -11,7 +11,7 @@ use crate::api::{KeyValue, PutRequest, TxnRequest, TxnResponse};
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct CommandMessage {
-    #[prost(oneof = "Kind", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 30, 40")]
+    #[prost(oneof = "Kind", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 30, 40, 41, 42")]
     pub(crate) kind: Option<Kind>,
 }
 
@@ -52,6 +52,10 @@ pub(crate) enum Kind {
     Delete(Delete),
     #[prost(message, tag = "40")]
     CompleteCutover(()),
+    #[prost(message, tag = "41")]
+    ChangeRetention(super::RetentionChange),
+    #[prost(message, tag = "42")]
+    ChangeLimits(super::LimitsChange),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

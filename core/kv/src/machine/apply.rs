@@ -1,7 +1,7 @@
 //! Applies one decoded command. A command either fails before its first change or succeeds completely.
 
 use bytes::Bytes;
-use quorate_core::{Context, StateMut};
+use quorate_core::{Context, StateMut, probe};
 
 use crate::api::check_key;
 use crate::lease::expiry;
@@ -11,8 +11,8 @@ use crate::mvcc::write::{self, WriteTxn};
 use crate::mvcc::{history, retention, sweep};
 use crate::rows::RevisionCounter;
 use crate::{
-    Condition, KvCommand, KvOutcome, KvResult, MemberFlags, PutCommand, Retention, V2_QUOTAS, V7_COMPACTION_PACE,
-    cutover, stats, txn,
+    Condition, KvCommand, KvError, KvOutcome, KvResult, MemberFlags, PutCommand, Retention, RetentionChange, Settings,
+    V2_QUOTAS, V7_COMPACTION_PACE, V9_COMPLETE_HISTORY, cutover, stats, txn,
 };
 
 /// `current` and `history` are what the state contains.
@@ -39,13 +39,10 @@ pub(super) fn apply(
         KvCommand::Delete { key, condition } => {
             quota.check_write(current, false)?;
             check_key(&key)?;
-            return Ok(failed(state, &key, condition).unwrap_or_else(|| KvOutcome::Delete {
-                deleted: if has_history {
-                    WriteTxn::new(state, current).delete(&key).is_some()
-                } else {
-                    write::delete_without_history(state, current, &key)
-                },
-            }));
+            if let Some(failed) = failed(state, &key, condition) {
+                return Ok(failed);
+            }
+            return Ok(KvOutcome::Delete { deleted: delete(version, &key, current, has_history, state) });
         }
         KvCommand::Txn(request) => return txn::apply(state, version, current, quota, &request),
         KvCommand::Compact { revision } => {
@@ -75,11 +72,20 @@ pub(super) fn apply(
             retention.write(state);
             HistoryState { due: RetentionDue::NOW, ..history }.write(state);
         }
-        KvCommand::SetLimits(settings) => {
-            if retention::follows_quota(state) {
-                history.due = RetentionDue::NOW;
+        KvCommand::SetLimits(settings) => set_limits(settings, version, history, state),
+        KvCommand::ChangeRetention(change) => {
+            if change.is_initial && (quota.settings.is_some() || !Retention::is_default(state)) {
+                return Err(KvError::Outdated);
             }
-            stats::set_limits(state, version, history, settings);
+            change.merged(state).write(state);
+            HistoryState { due: RetentionDue::NOW, ..history }.write(state);
+        }
+        KvCommand::ChangeLimits(change) => {
+            if change.is_initial && quota.settings.is_some() {
+                probe!("settings: a node's initial limits arrive after other limits");
+                return Err(KvError::Outdated);
+            }
+            set_limits(change.result(state), version, history, state);
         }
         KvCommand::RecordFlags(flags) => record_flags(flags, version, history, state),
         KvCommand::SetMembers(registry) => {
@@ -88,7 +94,7 @@ pub(super) fn apply(
         }
         KvCommand::RecordBackup(backup) => backup.write(state),
         KvCommand::AddUsage { bytes } => stats::add_uncounted(state, current, history, bytes),
-        KvCommand::SetVolumeSize { bytes } => retention::set_volume_size(state, current, history, bytes),
+        KvCommand::SetVolumeSize { bytes } => retention::set_volume_size(state, version, current, history, bytes),
         KvCommand::CompleteCutover => cutover::complete(state),
     }
     Ok(KvOutcome::Empty)
@@ -114,6 +120,9 @@ fn put(
     }
     let (record, previous) = if has_history {
         WriteTxn::new(state, current).put(&request, is_json)
+    } else if context.version >= V9_COMPLETE_HISTORY {
+        state::start_history_with_change(state, current);
+        WriteTxn::new(state, current).put(&request, is_json)
     } else {
         (write::put_without_history(state, current, &request), None)
     };
@@ -122,11 +131,34 @@ fn put(
     Ok(KvOutcome::Put { create_revision, version, prev_kv })
 }
 
+/// Returns whether the key existed.
+fn delete(version: u32, key: &Bytes, current: RevisionCounter, has_history: bool, state: &mut dyn StateMut) -> bool {
+    if !has_history {
+        if version < V9_COMPLETE_HISTORY {
+            return write::delete_without_history(state, current, key);
+        }
+        if history::current(state, key).is_none() {
+            return false;
+        }
+        state::start_history_with_change(state, current);
+    }
+    WriteTxn::new(state, current).delete(key).is_some()
+}
+
+fn set_limits(settings: Settings, version: u32, mut history: HistoryState, state: &mut dyn StateMut) {
+    if retention::follows_quota(state, version) {
+        history.due = RetentionDue::NOW;
+    }
+    stats::set_limits(state, version, history, settings);
+}
+
 fn record_flags(flags: MemberFlags, version: u32, mut history: HistoryState, state: &mut dyn StateMut) {
     let before = (history.quota.settings.unwrap_or_default(), Retention::read(state));
     let (settings, retention) = flags.record(state, before.0, before.1);
     if retention != before.1 {
-        retention.write(state);
+        // No flag sets the size limit.
+        let bytes = (version < V9_COMPLETE_HISTORY).then_some(retention.bytes);
+        RetentionChange { seconds: Some(retention.seconds), bytes, is_initial: false }.merged(state).write(state);
     }
     if (settings, retention) != before {
         history.due = RetentionDue::NOW;

@@ -22,7 +22,7 @@ use crate::mvcc::{layout, sweep};
 use crate::rows::{REVISION, RevisionCounter, revision};
 use crate::txn::budget::work_max_for;
 use crate::{
-    IdempotentCommand, KvCommand, KvResponse, V1_HISTORY, V3_AUTH, V4_WORK_BUDGET, V8_ARCHIVE_RESTORE, auth,
+    IdempotentCommand, KvCommand, KvResponse, V1_HISTORY, V3_AUTH, V4_WORK_BUDGET, V9_COMPLETE_HISTORY, auth,
     idempotency,
 };
 
@@ -55,7 +55,7 @@ impl StateMachine for Kv {
     }
 
     fn version(&self) -> u32 {
-        V8_ARCHIVE_RESTORE
+        V9_COMPLETE_HISTORY
     }
 
     fn layout(&self) -> Layout {

@@ -1,7 +1,7 @@
 //! Automatic compaction: bounds the history by age and by size.
 //!
 //! ```text
-//! 'm' "retention"   seconds u64 | bytes u64; 0 is no limit. If missing, the default applies
+//! 'm' "retention"   seconds u64 | bytes u64, unless it is the default; 0 is no limit. If missing, the default applies
 //! 'm' "volume"      the size of a node's volume when the history started, u64; it sizes the default
 //! 'm' "outgrown"    the last revision to which the size limit compacted the history, u64
 //! 's' time          a mark: the revision counter at this cluster time, in ns, big-endian
@@ -18,17 +18,17 @@ use quorate_core::{Context, StateMut, StateRef, probe};
 
 use super::compaction::{self, Trigger};
 use super::removal_delay;
-use super::state::{HistoryState, RetentionDue};
-use crate::V4_WORK_BUDGET;
+use super::state::{self, HistoryState, RetentionDue};
 use crate::rows::{RevisionCounter, nanos};
 use crate::tuning::APPLY;
+use crate::{V4_WORK_BUDGET, V9_COMPLETE_HISTORY};
 
 pub(crate) const RETENTION: &[u8] = b"mretention";
 const VOLUME: &[u8] = b"mvolume";
 /// The rows that configure the retention.
 pub(crate) const SETTINGS: [&[u8]; 2] = [RETENTION, VOLUME];
 const OUTGROWN: &[u8] = b"moutgrown";
-/// The default size limit is max(volume / 8, [`BYTES_MIN`]), but at most max(quota / 4, 1 GiB).
+/// The default size limit is max(volume / 8, [`BYTES_MIN`]), but at most quota / 4.
 const PART_OF_VOLUME: u64 = 8;
 const PART_OF_QUOTA: u64 = 4;
 const BYTES_MIN: u64 = 64 << 20;
@@ -39,12 +39,13 @@ pub(crate) const MARK: u8 = b's';
 pub struct Retention {
     /// How many seconds back the store stays readable; 0 for no limit.
     pub seconds: u64,
-    /// The approximate maximum size of the history, regardless of age; 0 for no limit.
+    /// The approximate maximum size of the history, regardless of age; 0 for no limit. While a limit is not below the
+    /// quota, a quarter of the quota applies instead.
     pub bytes: u64,
 }
 
 impl Default for Retention {
-    /// One hour and 1 GiB, unless the store knows [its volume size](crate::KvCommand::SetVolumeSize).
+    /// One hour and 1 GiB, unless the store has a quota or knows [its volume size](crate::KvCommand::SetVolumeSize).
     fn default() -> Self {
         Self { seconds: 3_600, bytes: 1 << 30 }
     }
@@ -54,12 +55,9 @@ impl Retention {
     /// Keeps everything until an explicit compaction.
     pub const UNLIMITED: Self = Self { seconds: 0, bytes: 0 };
 
-    /// The store's retention.
+    /// The retention that is in effect.
     pub fn read(state: &(impl StateRef + ?Sized)) -> Self {
-        let limits = |mut bytes: Bytes| {
-            Some(Self { seconds: bytes.try_get_u64_le().ok()?, bytes: bytes.try_get_u64_le().ok()? })
-        };
-        state.get(RETENTION).and_then(limits).or_else(|| Self::derived(state)).unwrap_or_default()
+        StoredRetention::read(state).in_effect(state)
     }
 
     /// Whether the retention was set explicitly.
@@ -67,19 +65,15 @@ impl Retention {
         state.get(RETENTION).is_some()
     }
 
-    fn derived(state: &(impl StateRef + ?Sized)) -> Option<Self> {
-        let volume = state.get(VOLUME)?.try_get_u64_le().ok()?;
+    /// Whether the retention was never set, or only to the default.
+    pub fn is_default(state: &(impl StateRef + ?Sized)) -> bool {
+        let StoredRetention { seconds, bytes } = StoredRetention::read(state);
         let default = Self::default();
-        let of_quota = match HistoryState::read(state)?.quota.settings.unwrap_or_default().quota_bytes {
-            0 => u64::MAX,
-            quota => (quota / PART_OF_QUOTA).max(default.bytes),
-        };
-        Some(Self { bytes: (volume / PART_OF_VOLUME).max(BYTES_MIN).min(of_quota), ..default })
+        seconds == default.seconds && bytes.is_none_or(|bytes| bytes == default.bytes)
     }
 
     pub(crate) fn write(self, state: &mut (impl StateMut + ?Sized)) {
-        let bytes = [self.seconds.to_le_bytes(), self.bytes.to_le_bytes()].concat();
-        state.put(Bytes::from_static(RETENTION), bytes.into());
+        StoredRetention { seconds: self.seconds, bytes: Some(self.bytes) }.write(state);
     }
 
     fn time(&self) -> Duration {
@@ -91,17 +85,68 @@ impl Retention {
     }
 }
 
-/// Records the volume size, unless the history already has a revision: such a store keeps its limits.
-pub(crate) fn set_volume_size(state: &mut dyn StateMut, current: RevisionCounter, history: HistoryState, bytes: u64) {
-    if current.written == 0 && state.get(VOLUME).is_none() {
+/// The retention as it was set.
+#[derive(Clone, Copy)]
+pub(crate) struct StoredRetention {
+    pub(crate) seconds: u64,
+    /// `None` for the default.
+    pub(crate) bytes: Option<u64>,
+}
+
+impl StoredRetention {
+    pub(crate) fn read(state: &(impl StateRef + ?Sized)) -> Self {
+        let mut row = state.get(RETENTION).unwrap_or_default();
+        let seconds = row.try_get_u64_le().unwrap_or(Retention::default().seconds);
+        Self { seconds, bytes: row.try_get_u64_le().ok() }
+    }
+
+    pub(crate) fn write(self, state: &mut (impl StateMut + ?Sized)) {
+        let words = [self.seconds].into_iter().chain(self.bytes);
+        state.put(Bytes::from_static(RETENTION), words.flat_map(u64::to_le_bytes).collect());
+    }
+
+    /// The limits that follow from these, and from the store's volume and quota.
+    pub(crate) fn in_effect(self, state: &(impl StateRef + ?Sized)) -> Retention {
+        let default = Retention::default();
+        let quota = HistoryState::read(state).map(|history| history.quota).unwrap_or_default();
+        let quota_bytes = quota.settings.unwrap_or_default().quota_bytes;
+        let of_quota = match quota_bytes {
+            0 => u64::MAX,
+            _ if quota.bounds_history => (quota_bytes / PART_OF_QUOTA).max(1),
+            _ => (quota_bytes / PART_OF_QUOTA).max(default.bytes),
+        };
+        let bytes = match self.bytes {
+            // The quota would stop all writes before the history reaches this limit.
+            Some(bytes) if quota.bounds_history && bytes >= quota_bytes => bytes.min(of_quota),
+            Some(bytes) => bytes,
+            None => {
+                let volume = state.get(VOLUME).and_then(|mut row| row.try_get_u64_le().ok());
+                volume.map_or(default.bytes, |volume| (volume / PART_OF_VOLUME).max(BYTES_MIN)).min(of_quota)
+            }
+        };
+        Retention { seconds: self.seconds, bytes }
+    }
+}
+
+/// Records the volume size, if the history is new: an older one keeps its limits.
+pub(crate) fn set_volume_size(
+    state: &mut dyn StateMut,
+    version: u32,
+    current: RevisionCounter,
+    history: HistoryState,
+    bytes: u64,
+) {
+    // A history that a write has started has rows before any node can report its volume.
+    let is_new = current.written == 0 || (version >= V9_COMPLETE_HISTORY && state::cluster(state).is_none());
+    if is_new && state.get(VOLUME).is_none() {
         state.put(Bytes::from_static(VOLUME), Bytes::copy_from_slice(&bytes.to_le_bytes()));
         HistoryState { due: RetentionDue::NOW, ..history }.write(state);
     }
 }
 
 /// Whether the limits depend on the quota.
-pub(crate) fn follows_quota(state: &dyn StateMut) -> bool {
-    state.get(VOLUME).is_some()
+pub(crate) fn follows_quota(state: &dyn StateMut, version: u32) -> bool {
+    version >= V9_COMPLETE_HISTORY || state.get(VOLUME).is_some()
 }
 
 /// The last revision to which the size limit compacted the history, from machine version 4 on.
@@ -120,6 +165,12 @@ pub(crate) fn limit_history(
     step: Trigger,
 ) -> Option<HistoryState> {
     let mut history = HistoryState::read(state)?;
+    if !history.quota.bounds_history && history.quota.settings.is_some() && context.version >= V9_COMPLETE_HISTORY {
+        probe!("retention: an upgraded store keeps its history below the quota from now on");
+        history.quota.bounds_history = true;
+        history.due = RetentionDue::NOW;
+        history.write(state);
+    }
     // A mark would miss the rest of the sweep, and compaction would soon pass a delete that no watcher has received.
     if current.is_sweeping {
         probe!("retention: a due check waits for a sweep", history.due.is_now(context.time, current.written));

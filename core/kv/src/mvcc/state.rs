@@ -185,7 +185,8 @@ pub(crate) fn bind_to_next_cluster(state: &mut dyn StateMut) {
     state.put(Bytes::from_static(CLUSTER), Bytes::from_static(NEXT_CLUSTER));
 }
 
-/// Whether the store keeps a history; see [`KvCommand::starts_history`](crate::KvCommand::starts_history).
+/// Whether the store keeps a history. An empty one may not, nor one whose last write predates
+/// [machine version 9](crate::V9_COMPLETE_HISTORY).
 pub fn keeps_history(state: &(impl StateRef + ?Sized)) -> bool {
     state.get(HISTORY_STATE).is_some()
 }
@@ -200,6 +201,13 @@ pub(crate) fn start_history(state: &mut dyn StateMut) -> HistoryState {
         history.write(state);
         history
     })
+}
+
+/// Starts the history for a change that follows at once. In an empty store, that change gets revision 1.
+pub(crate) fn start_history_with_change(state: &mut dyn StateMut, current: RevisionCounter) {
+    probe!("history: the first write of an empty store starts it", current.revision == 0);
+    probe!("history: the first write after an upgrade starts it", current.revision > 0);
+    HistoryState::at(current.revision.max(1)).write(state);
 }
 
 /// The oldest revision at which the store can be read. Without a history that is the current one.

@@ -160,7 +160,7 @@ impl<'a> WriteTxn<'a> {
     }
 }
 
-/// Puts a JSON document into a store that keeps no history.
+/// Puts a JSON document into a store that keeps no history, before machine version 9.
 pub(crate) fn put_without_history(state: &mut dyn StateMut, current: RevisionCounter, request: &PutRequest) -> Record {
     let revision = current.revision + 1;
     let old = history::current(state, &request.key);
@@ -174,7 +174,7 @@ pub(crate) fn put_without_history(state: &mut dyn StateMut, current: RevisionCou
     record
 }
 
-/// Deletes a key from a store that keeps no history. Returns whether it existed.
+/// Deletes a key from a store that keeps no history, before machine version 9. Returns whether it existed.
 pub(crate) fn delete_without_history(state: &mut dyn StateMut, current: RevisionCounter, key: &[u8]) -> bool {
     let exists = history::current(state, key).is_some();
     if exists {

@@ -37,7 +37,12 @@ pub fn describe(command: &Bytes) -> String {
         Ok(KvCommand::LeaseGrant { id, .. }) => format!("grant lease {id:016x}"),
         Ok(KvCommand::LeaseRevoke { id }) => format!("revoke lease {id:016x}"),
         Ok(KvCommand::LeaseRenew { .. }) => "renew leases".to_owned(),
-        Ok(KvCommand::SetLimits(_) | KvCommand::SetRetention(_)) => "a change of the quota or the retention".to_owned(),
+        Ok(
+            KvCommand::SetLimits(_)
+            | KvCommand::SetRetention(_)
+            | KvCommand::ChangeLimits(_)
+            | KvCommand::ChangeRetention(_),
+        ) => "a change of the quota or the retention".to_owned(),
         Ok(_) | Err(_) => "an internal command".to_owned(),
     }
 }

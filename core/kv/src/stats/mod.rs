@@ -18,7 +18,7 @@ use crate::mvcc::visible::Visible;
 use crate::quota::{Settings, weight};
 use crate::rows::{self, RECORD, RevisionCounter};
 use crate::tuning::APPLY;
-use crate::{KeyRange, KvError, KvResult, V4_WORK_BUDGET};
+use crate::{KeyRange, KvError, KvResult, V4_WORK_BUDGET, V9_COMPLETE_HISTORY};
 
 /// A store's limits and usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,6 +86,7 @@ pub fn uncounted_bytes(state: &(impl StateRef + ?Sized)) -> Option<u64> {
 
 /// Stores new settings. The first settings start the usage count; the existing data is counted here if it is small.
 pub(crate) fn set_limits(state: &mut dyn StateMut, version: u32, mut history: HistoryState, settings: Settings) {
+    history.quota.bounds_history = version >= V9_COMPLETE_HISTORY;
     if history.quota.settings.replace(settings).is_none() {
         let bounded = Work { rows: APPLY.usage_scan_rows.get(), bytes: APPLY.usage_scan_bytes.get() };
         let limit = if version < V4_WORK_BUDGET { Work::UNLIMITED } else { bounded };

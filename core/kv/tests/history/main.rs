@@ -16,6 +16,7 @@ mod replay;
 mod retention;
 mod store;
 mod unified;
+mod version_9;
 
 use std::assert_matches;
 use std::collections::BTreeMap;
@@ -339,6 +340,15 @@ proptest! {
     #[test]
     fn version_7_matches_the_model_for_any_upgrade_point(steps in steps(), upgrade in 0..20_usize) {
         run_with_upgrade(&steps, upgrade, V7_COMPACTION_PACE)?;
+    }
+
+    #[test]
+    fn version_9_matches_the_model_for_any_upgrade_point(
+        before in vec(documents().prop_map(Step::Execute), 0..10),
+        steps in steps(),
+        upgrade in 0..6_usize,
+    ) {
+        run_with_upgrade(&[before, steps].concat(), upgrade, quorate_kv::V9_COMPLETE_HISTORY)?;
     }
 }
 

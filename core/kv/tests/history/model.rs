@@ -13,6 +13,7 @@ use quorate_kv::api::{
 };
 use quorate_kv::{
     Condition, KeyRange, KvCommand, KvError, KvOutcome, KvResponse, PutCommand, TTL_S_MIN, V6_ETCD_MIGRATION,
+    V9_COMPLETE_HISTORY,
 };
 
 type Keys = BTreeMap<Bytes, KeyValue>;
@@ -48,6 +49,9 @@ impl Model {
     fn commit(&mut self, keys: Keys, events: Vec<Event>) {
         if events.is_empty() {
             return;
+        }
+        if self.version >= V9_COMPLETE_HISTORY {
+            self.compacted.get_or_insert(self.revision.max(1));
         }
         self.revision += 1;
         self.keys.insert(self.revision, keys);

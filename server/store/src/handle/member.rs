@@ -11,7 +11,7 @@ use quorate::{
     Bytes, ClusterStatus, Fence, Health, MemberError, NewMember, Node, NodeConfig, NodeId, Reason, RestoreError,
     Restored, StateMachine, StopError,
 };
-use quorate_kv::{Kv, Retention, Settings};
+use quorate_kv::{Kv, LimitsChange, Retention};
 
 use super::backend::Pending;
 use super::embedded::{Embedded, Instance, consistency, pending};
@@ -206,7 +206,7 @@ impl Store {
     /// See [`Error`].
     pub async fn set_quota(&self, bytes: u64) -> Result<()> {
         let member = self.member("set_quota").map_err(Error::Rejected)?;
-        member.configure(Box::new(move |settings| settings.quota_bytes = bytes)).await
+        member.change_limits(LimitsChange { quota_bytes: Some(bytes), ..LimitsChange::default() }).await
     }
 
     /// Sets how many rows and bytes a transaction that writes may read; by default 100,000 and 128 MiB. All other
@@ -221,11 +221,8 @@ impl Store {
     /// # Errors
     /// See [`Error`].
     pub async fn set_txn_limits(&self, rows: u64, bytes: u64) -> Result<()> {
-        let change = move |settings: &mut Settings| {
-            settings.work_max.rows = rows;
-            settings.work_max.bytes = bytes;
-        };
-        self.member("set_txn_limits").map_err(Error::Rejected)?.configure(Box::new(change)).await
+        let change = LimitsChange { txn_rows_max: Some(rows), txn_bytes_max: Some(bytes), ..LimitsChange::default() };
+        self.member("set_txn_limits").map_err(Error::Rejected)?.change_limits(change).await
     }
 
     /// A consistent backup of the store, in pieces. Written to a file in order, they are what `quorate backup` writes.
@@ -288,12 +285,8 @@ impl Embedded {
         pending(&self.service, self.service.set_retention(retention))
     }
 
-    fn configure(&self, change: Box<dyn FnOnce(&mut Settings) + Send>) -> Pending<'_, ()> {
-        pending(&self.service, async move {
-            let mut settings: Settings = self.service.usage().await?.settings.unwrap_or_default();
-            change(&mut settings);
-            self.service.configure(settings).await
-        })
+    fn change_limits(&self, change: LimitsChange) -> Pending<'_, ()> {
+        pending(&self.service, async move { self.service.change_limits(change).await.map(drop) })
     }
 
     fn backup(&self, is_stale: bool) -> Pending<'_, BoxStream<'static, io::Result<Bytes>>> {

@@ -1,6 +1,8 @@
 //! Lazy initialization: binds the store to this cluster, proposes its initial settings, and loads the member id.
 //!
-//! Reads take their state from [`Service::view`], which initializes the store first.
+//! Reads take their state from [`Service::view`], which initializes the store first. That takes an empty store to
+//! revision 1, where etcd's clients expect it. So the put of a document into an empty store does not wait for it: the
+//! put gets revision 1, and the state machine starts the history with it.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,9 +11,9 @@ use openraft_rt::AsyncRuntime;
 use quorate::inside::Runtime;
 use quorate::{Consistency, Reason, View};
 use quorate_core::probe;
-use quorate_kv::{KvCommand, Retention, Settings};
+use quorate_kv::{KvCommand, KvError, LimitsChange, Retention, RetentionChange, V2_QUOTAS, V9_COMPLETE_HISTORY};
 
-use super::{Error, Idempotency, MemberTable, RequestPhase, Result, Service, ServiceError};
+use super::{Error, Idempotency, InitialSettings, MemberTable, RequestPhase, Result, Service, ServiceError};
 
 /// How long a stale read waits for a write that this node has acknowledged.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -67,22 +69,19 @@ impl Service {
         if self.is_etcd_learner.load(Ordering::Acquire) { Err(ServiceError::Learner.into()) } else { Ok(()) }
     }
 
-    /// Takes over a history restored from another cluster, before a write that does not start a history. Revisions then
-    /// continue above any that clients remember.
-    pub(super) async fn adopt_history(&self) -> Result<()> {
-        if self.is_history_adopted.load(Ordering::Acquire) {
-            return Ok(());
-        }
+    /// Whether the store must be initialized even for a request that needs no history: a write has started its history,
+    /// or it was restored, and its revisions must continue above any that clients remember.
+    pub(super) async fn has_unbound_history(&self) -> Result<bool> {
         let mut view = self.node.read(Consistency::Stale).await?;
-        if view.applied().is_none() {
+        // A node that has just started may not have applied the entry that made it a new cluster.
+        if view.applied().is_none() || self.node.health().ready.is_err() {
             view = self.read_timed(Consistency::Linearizable).await?;
         }
-        // A history that starts later belongs to this cluster.
-        if view.query(|state| quorate_kv::keeps_history(state))? && !self.is_own_cluster(&view)? {
-            Box::pin(self.initialize()).await?;
-        }
-        self.is_history_adopted.store(true, Ordering::Release);
-        Ok(())
+        let restores = self.node.store().view().restores();
+        let is_restored = restores > 0 && view.membership().machine_version() >= V2_QUOTAS;
+        let has_history = is_restored || view.query(|state| quorate_kv::keeps_history(state))?;
+        // Once the identity is loaded, requests skip this check.
+        Ok(has_history && !self.load_identity(&view)? && !self.is_own_cluster(&view)?)
     }
 
     pub(super) fn is_initialized(&self) -> bool {
@@ -96,8 +95,11 @@ impl Service {
             return Ok(());
         }
         for command in self.volume_command(&view).await?.into_iter().chain(self.init_commands(&view)?) {
-            // The client's own request is not applied, whatever the outcome of this command.
-            self.as_node().propose(&command, Idempotency::NONE).await.map_err(Error::before_write)?;
+            match self.as_node().propose(&command, Idempotency::NONE).await {
+                Ok(_) | Err(Error::Kv(KvError::Outdated)) => {}
+                // The client's own request is not applied, whatever the outcome of this command.
+                Err(error) => return Err(error.before_write()),
+            }
         }
         if self.load_identity(&self.read_timed(Consistency::Linearizable).await?)? {
             Ok(())
@@ -106,9 +108,9 @@ impl Service {
         }
     }
 
-    /// Gives a history that is about to start a size limit that fits the volume, unless flags set one.
+    /// Gives a new history a size limit that fits the volume, unless flags set one.
     async fn volume_command(&self, view: &View) -> Result<Option<KvCommand>> {
-        let is_new = !view.query(|state| quorate_kv::keeps_history(state))? && self.options.initial.is_none();
+        let is_new = view.query(|state| quorate_kv::cluster(state).is_none())? && self.options.initial.is_none();
         if !is_new || self.host().is_none() || view.membership().machine_version() < quorate_kv::V4_WORK_BUDGET {
             return Ok(None);
         }
@@ -144,17 +146,26 @@ impl Service {
             commands.push(KvCommand::Init { cluster: self.node.cluster_id().0 });
         }
         let Some(first) = self.options.initial else { return Ok(commands) };
-        let configure = KvCommand::SetLimits(first.settings());
-        let (settings, retention) = stored_settings(view)?;
-        if settings.is_none() && view.membership().machine_version() >= configure.version() {
-            let is_default = retention == Retention::default() || !view.query(|state| Retention::is_set(state))?;
-            commands.extend(is_default.then_some(KvCommand::SetRetention(first.retention)));
-            commands.push(configure);
+        let version = view.membership().machine_version();
+        if version < V2_QUOTAS || view.query(|state| quorate_kv::usage(state).settings.is_some())? {
+            return Ok(commands);
         }
+        let sets_retention = view.query(|state| Retention::is_default(state))?;
+        if version < V9_COMPLETE_HISTORY {
+            commands.extend(sets_retention.then_some(KvCommand::SetRetention(first.retention)));
+            commands.push(KvCommand::SetLimits(first.settings()));
+            return Ok(commands);
+        }
+        // Another node may be faster, and a client may then change the settings before these commands are applied.
+        let InitialSettings { retention: Retention { seconds, bytes }, quota_bytes, txn_ops_max } = first;
+        let retention = RetentionChange { seconds: Some(seconds), bytes: Some(bytes), is_initial: true };
+        commands.extend(sets_retention.then_some(KvCommand::ChangeRetention(retention)));
+        commands.push(KvCommand::ChangeLimits(LimitsChange {
+            quota_bytes: Some(quota_bytes),
+            txn_ops_max: Some(txn_ops_max),
+            is_initial: true,
+            ..LimitsChange::default()
+        }));
         Ok(commands)
     }
-}
-
-fn stored_settings(view: &View) -> Result<(Option<Settings>, Retention)> {
-    Ok(view.query(|state| (quorate_kv::usage(state).settings, Retention::read(state)))?)
 }

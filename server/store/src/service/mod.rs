@@ -115,8 +115,6 @@ pub(crate) struct SharedService {
     public_id: AtomicU64,
     /// Whether this node was a learner in etcd's sense at the last check.
     is_etcd_learner: AtomicBool,
-    /// Whether the MVCC history, if any, is known to belong to this cluster.
-    is_history_adopted: AtomicBool,
     /// Set once the cluster has recorded this process's flags.
     flag_report: OnceCell<()>,
     /// The log index of the last write that this node acknowledged.
@@ -166,7 +164,6 @@ impl Service {
             request_durations: RequestDurations::default(),
             public_id: AtomicU64::default(),
             is_etcd_learner: AtomicBool::default(),
-            is_history_adopted: AtomicBool::default(),
             flag_report: OnceCell::new(),
             last_write_index: AtomicU64::default(),
             warned_compaction: AtomicU64::default(),

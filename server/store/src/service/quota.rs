@@ -1,7 +1,7 @@
 //! The storage quota: the store's size, and its replicated limits. The state machine enforces the quota.
 
 use quorate::Consistency;
-use quorate_kv::{KvCommand, Settings, Usage};
+use quorate_kv::{KvCommand, LimitsChange, Settings, Usage, V9_COMPLETE_HISTORY};
 
 use super::{Idempotency, Result, Service};
 
@@ -40,12 +40,18 @@ impl Service {
         Ok(self.node.read(Consistency::Linearizable).await?.query(|state| quorate_kv::usage(state))?)
     }
 
-    /// Sets the quota and the other replicated limits.
-    pub(crate) async fn configure(&self, settings: Settings) -> Result<()> {
-        self.execute(&KvCommand::SetLimits(settings), Idempotency::NONE).await?;
+    /// Changes the quota or the other replicated limits. Returns the settings, without any concurrent change.
+    pub(crate) async fn change_limits(&self, change: LimitsChange) -> Result<Settings> {
+        let view = self.node.read(Consistency::Linearizable).await?;
+        let settings = view.query(|state| change.result(state))?;
+        // Older members can only replace all settings.
+        let is_atomic = view.membership().machine_version() >= V9_COMPLETE_HISTORY;
+        let command = if is_atomic { KvCommand::ChangeLimits(change) } else { KvCommand::SetLimits(settings) };
+        drop(view);
+        self.execute(&command, Idempotency::NONE).await?;
         // If this fails, the leader counts.
         drop(self.count_usage(Consistency::Linearizable).await);
-        Ok(())
+        Ok(settings)
     }
 
     /// Counts what a large store held before its first settings, if still needed. The quota applies from then on.

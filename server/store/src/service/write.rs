@@ -35,9 +35,7 @@ pub(crate) struct Executed {
 impl Service {
     /// Commits and applies a command.
     pub(crate) async fn execute(&self, command: &KvCommand, idempotency: &Idempotency) -> Result<Executed> {
-        if !command.starts_history() {
-            self.adopt_history().await?;
-        } else if !self.is_initialized() {
+        if !self.is_initialized() && (command.starts_history() || Box::pin(self.has_unbound_history()).await?) {
             Box::pin(self.initialize()).await?;
         }
         self.propose(command, idempotency).await

@@ -14,6 +14,14 @@ impl Server {
         })
     }
 
+    /// Requests the lock `a` through etcd's API, in the background.
+    fn spawn_etcd_lock(&self, lease: &str) -> JoinHandle<StatusCode> {
+        let body = json!({ "name": "YQ==", "lease": i64::from_str_radix(lease, 16).expect("a lease id").to_string() });
+        let request = Request::post("/v3/lock/lock").body(Body::from(body.to_string())).expect("a request");
+        let response = self.app.clone().oneshot(request);
+        tokio::spawn(async move { response.await.expect("a response").status() })
+    }
+
     /// Requests the lock `a`, and waits until the queue has `waiting` waiters.
     async fn queue(&self, key: &'static str, body: Value, waiting: u8) -> JoinHandle<TestResponse> {
         let waiter = self.spawn_post(key, "/locks/a", body);
@@ -32,7 +40,7 @@ impl Server {
     }
 }
 
-async fn response_of(waiter: JoinHandle<TestResponse>) -> TestResponse {
+async fn response_of<T>(waiter: JoinHandle<T>) -> T {
     tokio::time::timeout(DEADLINE, waiter).await.expect("a response").expect("it does not panic")
 }
 
@@ -70,7 +78,12 @@ async fn abandoned_wait_leaves_no_lock_key_or_lease_behind() {
         assert_detail(&server.post("/locks/a", body.to_string()).await.not_applied(409, "locked"), "the backup");
         assert_eq!(server.get("/locks/a").await.json()["waiting"], 0);
     }
-    for (key, body) in [("", json!({ "ttl": 600 })), ("", json!({ "lease": lease })), ("k", json!({ "ttl": 600 }))] {
+    for (key, body) in [
+        ("", json!({ "ttl": 600 })),
+        ("", json!({ "lease": lease })),
+        ("k", json!({ "ttl": 600 })),
+        ("l", json!({ "lease": lease })),
+    ] {
         server.queue(key, body, 1).await.abort();
         server.until("/locks/a", "waiting", json!(0)).await;
     }
@@ -164,6 +177,45 @@ async fn rest_and_etcd_locks_exclude_each_other() {
     server.release(&held).await;
     assert_eq!(etcd.await.expect("it does not panic").expect("a response").status(), 200);
     server.post("/locks/a", r#"{"wait": 0}"#).await.not_applied(409, "locked");
+}
+
+#[tokio::test]
+async fn rest_waiter_that_leaves_does_not_release_the_lock_of_an_etcd_client() {
+    let server = Server::start().await;
+    let first = server.post_ok("/locks/a", json!({ "ttl": 600 })).await;
+    server.post_ok("/locks/b", json!({ "ttl": 600 })).await;
+    let lease = server.new_lease(600).await;
+    let etcd = server.spawn_etcd_lock(&lease);
+    server.until("/locks/a", "revision", json!(4)).await;
+    let rest = server.spawn_post("k", "/locks/a", json!({ "lease": lease }));
+    server.until("/locks/a", "revision", json!(5)).await;
+    let marker = server.spawn_post("marker", "/locks/b", json!({ "ttl": 600 }));
+    server.until("/locks/b", "waiting", json!(1)).await;
+    rest.abort();
+    server.release(&first).await;
+    assert_eq!(response_of(etcd).await, 200);
+
+    // This request is abandoned later, so once it is gone the other one has also tried to leave.
+    marker.abort();
+    server.until("/locks/b", "waiting", json!(0)).await;
+    assert_eq!(server.get("/locks/a").await.json()["holder"]["lease"], lease);
+}
+
+#[tokio::test]
+async fn etcd_waiter_that_leaves_does_not_release_the_lock_of_a_rest_client() {
+    let server = Server::start().await;
+    // Only etcd's clients wait for this lock.
+    server.post_ok("/locks/a/b", json!({ "ttl": 600 })).await;
+    let [shared, other] = [server.new_lease(600).await, server.new_lease(600).await];
+    let sharing = server.spawn_etcd_lock(&shared);
+    server.until("/locks/a", "revision", json!(3)).await;
+    let held = server.post_ok("/locks/a", json!({ "lease": shared })).await;
+    let marker = server.spawn_etcd_lock(&other);
+    server.until("/locks/a", "waiting", json!(1)).await;
+    sharing.abort();
+    marker.abort();
+    server.until("/locks/a", "waiting", json!(0)).await;
+    assert_eq!(server.get("/locks/a").await.json()["holder"]["token"], held["token"]);
 }
 
 #[tokio::test]

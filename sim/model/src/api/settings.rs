@@ -68,7 +68,7 @@ impl From<Retention> for SettingsRequest {
 }
 
 impl SettingsRequest {
-    /// A change reads the settings, writes all of them, and reads them again for its response.
+    /// A change writes the settings, and then reads them for its response.
     pub(super) fn semantics(&self) -> Semantics {
         match self {
             Self::GetLimits | Self::GetHistory => Semantics::Read,

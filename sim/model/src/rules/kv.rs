@@ -35,7 +35,7 @@ const CHUNKED_RANGES: Goal = ("ranges that were streamed in several chunks", 20)
 const OWN_WRITES: Goal = ("serializable reads that waited for their client's write", 100);
 const INVALID: Goal = ("invalid requests for keys", 70);
 const TOO_OLD: Goal = ("requests for keys that the cluster's version did not support", 800);
-const WITHOUT_HISTORY: Goal = ("stores that never kept a history", 20);
+const STARTED_BY_WRITE: Goal = ("histories that a write started", 20);
 pub(super) const GOALS: &[Goal] = &[
     CONDITION_HELD,
     CONDITION_FAILED,
@@ -55,11 +55,12 @@ pub(super) const GOALS: &[Goal] = &[
     OWN_WRITES,
     INVALID,
     TOO_OLD,
-    WITHOUT_HISTORY,
+    STARTED_BY_WRITE,
 ];
 
 pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violation> {
-    coverage.add(WITHOUT_HISTORY, run.timeline.last().mvcc.cluster.is_none().into());
+    let first = run.timeline.steps.iter().find(|step| step.state.mvcc.keeps_history());
+    coverage.add(STARTED_BY_WRITE, first.is_some_and(|step| step.state.mvcc.cluster.is_none()).into());
     for call in run.calls {
         let Request::Kv(request) = &call.request else { continue };
         count(call, request, coverage);

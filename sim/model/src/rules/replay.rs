@@ -3,7 +3,7 @@
 use quorate_check::history::Violation;
 use quorate_check::log_order::FOLLOWS;
 
-use super::retention::Compactions;
+use super::retention::{self, Compactions};
 use super::storage::{self, Storage};
 use super::{Environment, leases, limits};
 use crate::coverage::Coverage;
@@ -30,6 +30,7 @@ pub(super) fn replay(log: &[Entry], environment: &Environment, coverage: &mut Co
         timeline.steps.extend((before != *timeline.last()).then(|| step(None, before)));
         let state = apply(timeline.last(), &context, entry, coverage)?;
         check_revisions(&state, entry)?;
+        retention::check_size_limit(&state, entry)?;
         let after = storage.after(timeline.last(), &state, entry, coverage)?;
         let request = match &entry.command {
             ModelCommand::Request(request, _) if entry.index > 0 && state != *timeline.last() => Some(request.clone()),
@@ -72,7 +73,7 @@ fn apply(state: &State, context: &Context, entry: &Entry, coverage: &mut Coverag
 
 fn check_revisions(State { mvcc, .. }: &State, entry: &Entry) -> Result<(), Violation> {
     // Without a history, only the current revision is readable.
-    let oldest = if mvcc.cluster.is_some() { mvcc.compacted } else { mvcc.revision };
+    let oldest = if mvcc.keeps_history() { mvcc.compacted } else { mvcc.revision };
     let expected = oldest..=mvcc.revision;
     let observed = entry.observed.compacted..=entry.observed.revision;
     if observed == expected {

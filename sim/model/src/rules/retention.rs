@@ -13,13 +13,14 @@ use crate::api::kv::{Event, KvRequest};
 use crate::api::settings::Retention;
 use crate::coverage::{Coverage, Goal};
 use crate::log::{Entry, ModelCommand};
-use crate::state::State;
 use crate::state::settings::BUDGET_VERSION;
+use crate::state::{COMPLETE_HISTORY_VERSION, State};
 use crate::text;
 use crate::timeline::Timeline;
 
 const KEEPS_HISTORY: &str = "automatic compaction keeps the revisions within the retention";
 const COMPACTS_IN_TIME: &str = "automatic compaction removes the revisions beyond the retention";
+const FOLLOWS_QUOTA: &str = "the size limit of the history is as it was set, and below the quota";
 pub(super) const STAYS_NEAR_LIMIT: &str = "the history stays near its limit under batched writes";
 
 const CUT_FOR_AGE: Goal = ("automatic compactions by age", 500);
@@ -50,14 +51,26 @@ impl Compactions {
         coverage: &mut Coverage,
     ) -> Result<State, Violation> {
         let mut state = timeline.last().clone();
+        let is_write = |request: &Request| matches!(request, Request::Kv(_) | Request::Lease(_) | Request::Settings(_));
+        let is_chance = matches!(&entry.command, ModelCommand::Request(request, _) if is_write(request))
+            || matches!(entry.command, ModelCommand::Tick);
+        // An upgraded store lowers its size limit at its first chance to compact. Bookkeeping may be one, too.
+        if entry.version >= COMPLETE_HISTORY_VERSION && state.settings.limits.is_some() {
+            state.settings.bounds_history |=
+                is_chance || entry.observed.keep_bytes != state.settings.retention().keep_bytes;
+        }
         match entry.command {
-            _ if state.mvcc.cluster.is_none() => return Ok(state),
+            _ if !state.mvcc.keeps_history() => return Ok(state),
             // These compact further than the retention did.
             ModelCommand::Request(Request::Kv(KvRequest::Compact { revision: 2.., .. }), None) => return Ok(state),
-            ModelCommand::Init { cluster } if state.mvcc.cluster != Some(cluster) => return Ok(state),
+            ModelCommand::Init { cluster }
+                if state.mvcc.cluster != Some(cluster) && (state.mvcc.cluster.is_some() || state.mvcc.is_restored) =>
+            {
+                return Ok(state);
+            }
             _ => {}
         }
-        let retention = state.settings.retention;
+        let retention = state.settings.retention();
         let compacted = entry.observed.compacted;
         let violation = |property, what: String| {
             let at = format!("at index {} and cluster time {}, with {retention}", entry.index, text::time(entry.time));
@@ -65,12 +78,9 @@ impl Compactions {
         };
         if compacted > state.mvcc.compacted {
             let before = || violation(KEEPS_HISTORY, format!("it began at {}", state.mvcc.compacted));
-            coverage.count(reason_to_compact(timeline, entry).ok_or_else(before)?);
+            coverage.count(reason_to_compact(timeline, retention, entry).ok_or_else(before)?);
             state.mvcc.compacted = compacted;
         }
-        let is_write = |request: &Request| matches!(request, Request::Kv(_) | Request::Lease(_) | Request::Settings(_));
-        let is_chance = matches!(&entry.command, ModelCommand::Request(request, _) if is_write(request))
-            || matches!(entry.command, ModelCommand::Tick);
         if is_chance && state.settings.unswept.is_none() {
             self.check_age(timeline, entry).map_err(|what| violation(COMPACTS_IN_TIME, what))?;
             self.check_size(&state, entry).map_err(|what| violation(STAYS_NEAR_LIMIT, what))?;
@@ -94,7 +104,7 @@ impl Compactions {
 
     /// Only what was written under the current limit counts: older marks can be far apart.
     fn check_size(&mut self, state: &State, entry: &Entry) -> Result<(), String> {
-        let limit = state.settings.retention.keep_bytes;
+        let limit = state.settings.retention().keep_bytes;
         let revision = state.mvcc.revision;
         if limit != self.size_limit.0 || entry.version < BUDGET_VERSION {
             self.size_limit = (limit, revision);
@@ -115,11 +125,23 @@ impl Compactions {
     }
 }
 
+/// `state` is the one after the entry.
+pub(super) fn check_size_limit(state: &State, entry: &Entry) -> Result<(), Violation> {
+    let observed = entry.observed.keep_bytes;
+    let expected = state.settings.retention().keep_bytes;
+    // No state machine applies a restore, so nothing is observed.
+    if observed == expected || matches!(entry.command, ModelCommand::Restore) {
+        return Ok(());
+    }
+    let what =
+        format!("after index {}, it is {observed} B instead of {expected} B, with {}", entry.index, state.settings);
+    Err(Violation::new(FOLLOWS_QUOTA, what, []))
+}
+
 /// Which limit allows the compaction before an entry.
-fn reason_to_compact(timeline: &Timeline, entry: &Entry) -> Option<Goal> {
+fn reason_to_compact(timeline: &Timeline, retention: Retention, entry: &Entry) -> Option<Goal> {
     let state = timeline.last();
     let compacted = entry.observed.compacted;
-    let retention = state.settings.retention;
     if period(retention).is_some_and(|period| compacted <= revision_at(timeline, entry.time, period)) {
         return Some(CUT_FOR_AGE);
     }
@@ -145,6 +167,7 @@ fn history_bytes(state: &State, after: i64, change_bytes: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::settings::Limits;
     use crate::testing::{TestRun, put};
 
     /// Twenty puts of 100 B, one each second. `compacted` gives the compaction before each, from the revision.
@@ -157,6 +180,16 @@ mod tests {
             run.call(put("a", &format!("{number:081}")));
         }
         run.violated()
+    }
+
+    #[test]
+    fn the_default_size_limit_is_a_quarter_of_the_quota() {
+        for (keep_bytes, expected) in [(250, None), (1 << 30, Some(FOLLOWS_QUOTA))] {
+            let mut run = TestRun::new();
+            run.call(Request::Settings(Limits { quota_bytes: 1_000, ..Limits::default() }.into()));
+            run.log[1].observed.keep_bytes = keep_bytes;
+            assert_eq!(run.violated(), expected);
+        }
     }
 
     #[test]

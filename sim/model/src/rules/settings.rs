@@ -1,7 +1,7 @@
 //! A change of the settings takes effect during its call, and the settings change for no other reason.
 //!
-//! A change is not atomic: the node reads the settings, writes all of them with the named fields replaced, and reads
-//! them again for its response. So it can undo a concurrent change of another field.
+//! A change writes the fields that it names, and then reads all of them for its response. Only while a member runs an
+//! earlier release does a node write the other fields too, as it has read them.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use crate::api::{Rejection, Request, Response};
 use crate::call::{Call, Outcome};
 use crate::coverage::{Coverage, Goal};
 use crate::matching::assign;
-use crate::state::State;
 use crate::state::auth::Caller;
 use crate::state::settings::Settings;
+use crate::state::{COMPLETE_HISTORY_VERSION, State};
 use crate::text::or_none;
 use crate::timeline::Step;
 
@@ -28,7 +28,8 @@ const INITIALIZED: Goal = ("initial settings proposed by a node", 100);
 const COMPACTED_BY_LEADER: Goal = ("compactions to a number of revisions by the leader", 300);
 pub(super) const GOALS: &[Goal] = &[CHANGED, INITIALIZED, COMPACTED_BY_LEADER];
 
-/// Several nodes may see that there are no limits yet. Their proposals reach the log within this time.
+/// Several nodes may see that there are no limits yet. Their proposals reach the log within this time, and on an
+/// earlier release all of them take effect.
 const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(10);
 
 pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violation> {
@@ -46,7 +47,7 @@ pub(super) fn check(run: &Run<'_>, coverage: &mut Coverage) -> Result<(), Violat
 
     let steps = &run.timeline.steps;
     let written = (0..steps.len()).filter(|step| matches!(steps[*step].request, Some(Request::Settings(_))));
-    let (initial, requested): (Vec<_>, Vec<_>) = written.partition(|step| is_initial(run, &steps[*step]));
+    let (initial, requested): (Vec<_>, Vec<_>) = written.partition(|step| is_initial(run, *step));
     coverage.add(INITIALIZED, initial.len() as u64);
     coverage.add(CHANGED, requested.len() as u64);
     assign(requested, |_| 0..changes.len(), |step, change| changes[change].causes(step)).map_err(|step| {
@@ -72,26 +73,39 @@ fn is_periodic_compaction(run: &Run<'_>, step: &Step) -> bool {
     run.environment.revision_retention.is_some_and(|kept| revision + kept <= step.state.mvcc.revision)
 }
 
-fn is_initial(run: &Run<'_>, step: &Step) -> bool {
+fn is_initial(run: &Run<'_>, step: usize) -> bool {
     let Some((limits, retention)) = run.environment.initial else { return false };
-    let first = run.timeline.steps.iter().find(|step| step.state.settings.limits.is_some());
-    [limits.into(), retention.into()].map(|request| Some(Request::Settings(request))).contains(&step.request)
-        && first.is_none_or(|first| step.context.time <= first.context.time + PROPOSAL_TIME_MAX)
+    let steps = &run.timeline.steps;
+    let is_in_time = match steps[..step].iter().find(|step| step.state.settings.limits.is_some()) {
+        Some(first) => {
+            run.environment.starts_on_release && steps[step].context.time <= first.context.time + PROPOSAL_TIME_MAX
+        }
+        None => true,
+    };
+    let Step { request, state, .. } = &steps[step];
+    is_in_time
+        && match request {
+            Some(Request::Settings(SettingsRequest::SetLimits { .. })) => state.settings.limits == Some(limits),
+            _ => *request == Some(Request::Settings(retention.into())),
+        }
 }
 
 struct Change<'a> {
     run: &'a Run<'a>,
     call: &'a Call,
     request: &'a SettingsRequest,
-    /// What the call would write after reading at a step of its window, for the steps at which that changes. A window
-    /// can have thousands of steps.
+    /// What the call would write after reading at a step of its window that has the version of an earlier release, for
+    /// the steps at which that changes. A window can have thousands of steps.
     writes: Vec<(usize, Settings)>,
 }
 
 impl<'a> Change<'a> {
     fn new(run: &'a Run<'a>, call: &'a Call, request: &'a SettingsRequest) -> Self {
         let written = |step: usize| (step, run.timeline.steps[step].state.settings.changed(request));
-        let mut writes: Vec<_> = run.timeline.window(call).map(written).collect();
+        let is_old = |step: &usize| {
+            run.environment.starts_on_release && run.timeline.steps[*step].context.version < COMPLETE_HISTORY_VERSION
+        };
+        let mut writes: Vec<_> = run.timeline.window(call).take_while(is_old).map(written).collect();
         writes.dedup_by_key(|(_, settings)| (settings.limits, settings.retention));
         Self { run, call, request, writes }
     }
@@ -148,9 +162,11 @@ impl<'a> Change<'a> {
             _ => written.retention == now.retention,
         };
         // The settings of the step itself would make any change of the other fields a result of this call.
-        let last_read = (step - usize::from(step > *window.start())).min(*window.end());
-        let mut possible = self.writes.iter().take_while(|(read, _)| *read <= last_read);
-        possible.any(|(_, written)| is_result(written)) && self.results(step).iter().any(Result::is_ok)
+        let before = step - usize::from(step > *window.start());
+        let atomic = steps[before].state.settings.changed(self.request);
+        let is_atomic = is_result(&atomic) && atomic.is_size_set == now.is_size_set;
+        let mut possible = self.writes.iter().take_while(|(read, _)| *read <= before);
+        (is_atomic || possible.any(|(_, written)| is_result(written))) && self.results(step).iter().any(Result::is_ok)
     }
 
     /// The model's results in the state after a step, for each possible caller.
@@ -190,9 +206,27 @@ mod tests {
     }
 
     #[test]
-    fn nodes_propose_their_settings_only_at_first() {
-        for (later_s, expected) in [(1, None), (60, Some(NO_PHANTOM))] {
+    fn only_an_earlier_release_undoes_a_concurrent_change() {
+        for (version, expected) in [(8, None), (COMPLETE_HISTORY_VERSION, Some(TAKES_EFFECT))] {
             let mut run = TestRun::new();
+            run.environment.starts_on_release = true;
+            run.context.version = version;
+            run.log[0].version = version;
+            let call = run.start(QUOTA);
+            run.call(Request::Settings(Limits { txn_ops_max: 5, ..Limits::default() }.into()));
+            let outcome = run.commit(Request::Settings(Limits { quota_bytes: 9, ..Limits::default() }.into()));
+            run.complete(call, outcome);
+            assert_eq!(run.violated(), expected);
+        }
+    }
+
+    #[test]
+    fn nodes_propose_their_settings_only_at_first() {
+        for (starts_on_release, later_s, expected) in
+            [(true, 1, None), (true, 60, Some(NO_PHANTOM)), (false, 1, Some(NO_PHANTOM))]
+        {
+            let mut run = TestRun::new();
+            run.environment.starts_on_release = starts_on_release;
             run.environment.initial = Some((Limits::default(), Retention::default()));
             run.call(QUOTA);
             run.wait(Duration::from_secs(later_s));

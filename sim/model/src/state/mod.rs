@@ -13,8 +13,8 @@ pub(crate) mod work;
 use std::time::Duration;
 
 use self::auth::Caller;
-pub(crate) use self::kv::HISTORY_VERSION;
 pub use self::kv::KEY_BYTES_MAX;
+pub(crate) use self::kv::{COMPLETE_HISTORY_VERSION, HISTORY_VERSION};
 use crate::api::{Rejection, Request, Response};
 
 /// The replicated state. A clone shares what it does not change, and comparing clones is cheap.

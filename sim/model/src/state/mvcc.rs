@@ -21,7 +21,7 @@ pub struct Mvcc {
     pub revision: i64,
     /// The oldest readable revision; 0 while the store keeps no history.
     pub compacted: i64,
-    /// The cluster to which the history belongs; `None` while the store keeps no history.
+    /// The cluster to which the history belongs; `None` until a node binds it.
     pub cluster: Option<u64>,
     /// The store's revision when the history began: it has the events of all later ones. 0 for an empty store.
     pub began: i64,
@@ -51,6 +51,10 @@ pub struct Revision {
 }
 
 impl Mvcc {
+    pub fn keeps_history(&self) -> bool {
+        self.compacted > 0
+    }
+
     /// The current keys.
     pub fn keys(&self) -> &Keys {
         &self.keys

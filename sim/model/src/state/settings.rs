@@ -1,6 +1,6 @@
 //! The replicated settings, the bytes that count against the quota, and the requests that limits and alarms reject.
 
-use super::{Context, HISTORY_VERSION, State};
+use super::{COMPLETE_HISTORY_VERSION, Context, HISTORY_VERSION, State};
 use crate::api::cluster::AlarmKind;
 use crate::api::kv::{Event, Get, KeyValue, KvRequest, List, Txn, TxnOp};
 use crate::api::lease::LeaseRequest;
@@ -22,7 +22,12 @@ pub(crate) const OVERHEAD_BYTES: u64 = 64;
 pub struct Settings {
     /// `None` until they are first set.
     pub limits: Option<Limits>,
+    /// As it was set; [`retention`](Self::retention) has the limits that apply.
     pub retention: Retention,
+    /// Whether the size limit of the history was ever set.
+    pub(crate) is_size_set: bool,
+    /// Whether that limit stays below the quota.
+    pub(crate) bounds_history: bool,
     /// The compacted values that the store has not removed yet. `None` while it does not know its size.
     pub(crate) backlog_bytes: Option<u64>,
     /// The revision of the oldest large delete whose keys the store has not all removed yet.
@@ -33,6 +38,16 @@ impl Settings {
     /// The limits that are in effect.
     pub fn limits(&self) -> Limits {
         self.limits.unwrap_or_default()
+    }
+
+    /// The retention that is in effect: a quarter of the quota replaces a larger default, and a limit beyond the quota.
+    pub fn retention(&self) -> Retention {
+        let quota_bytes = self.limits().quota_bytes;
+        let mut retention = self.retention;
+        if self.bounds_history && quota_bytes > 0 && (!self.is_size_set || retention.keep_bytes >= quota_bytes) {
+            retention.keep_bytes = retention.keep_bytes.min((quota_bytes / 4).max(1));
+        }
+        retention
     }
 
     /// The settings after a request.
@@ -53,6 +68,7 @@ impl Settings {
             SettingsRequest::SetRetention { keep_seconds, keep_bytes } => {
                 self.retention.keep_seconds = keep_seconds.unwrap_or(retention.keep_seconds);
                 self.retention.keep_bytes = keep_bytes.unwrap_or(retention.keep_bytes);
+                self.is_size_set |= keep_bytes.is_some();
             }
         }
         self
@@ -96,6 +112,9 @@ impl State {
         request: &SettingsRequest,
     ) -> Result<SettingsResponse, Rejection> {
         self.settings = self.settings.changed(request);
+        if matches!(request, SettingsRequest::SetLimits { .. }) {
+            self.settings.bounds_history = context.version >= COMPLETE_HISTORY_VERSION;
+        }
         let limits @ Limits { txn_ops_max, txn_rows_max, txn_bytes_max, .. } = self.settings.limits();
         let default = Limits::default();
         if [txn_ops_max, txn_rows_max, txn_bytes_max].contains(&0) || txn_ops_max > u32::MAX.into() {
@@ -114,9 +133,9 @@ impl State {
                 Ok(SettingsResponse::Limits { limits, used_bytes: self.used_bytes() })
             }
             SettingsRequest::GetHistory | SettingsRequest::SetRetention { .. } => Ok(SettingsResponse::History {
-                retention: self.settings.retention,
+                retention: self.settings.retention(),
                 revision: self.mvcc.revision,
-                begins: self.mvcc.cluster.map(|_| self.mvcc.compacted),
+                begins: self.mvcc.keeps_history().then_some(self.mvcc.compacted),
             }),
         }
     }

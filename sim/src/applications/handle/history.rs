@@ -40,7 +40,6 @@ pub(super) async fn round(actor: &Actor) -> Result<(), Error> {
 
 /// Sets a quota that a few writes reach, and removes it again.
 pub(super) async fn quota_round(actor: &Actor) -> Result<(), Error> {
-    // It writes the quota back as it has read it, so it must precede a removal of the quota.
     if actor.chance(400) {
         drop(set_txn_limits(actor).await);
     }

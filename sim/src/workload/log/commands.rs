@@ -6,7 +6,7 @@ use model::api::lease::LeaseRequest;
 use model::api::{Rejection, Request, settings};
 use model::log::ModelCommand;
 use quorate::Work;
-use quorate_kv::{KvCommand, KvError, KvResponse, Retention, Settings};
+use quorate_kv::{KvCommand, KvError, KvResponse, LimitsChange, Retention, RetentionChange, Settings};
 
 use super::{cluster, kv};
 
@@ -15,7 +15,7 @@ pub(super) fn decode(command: &Bytes, response: &Bytes) -> Option<Vec<ModelComma
     let command = KvCommand::decode(command).ok()?;
     let rejection = match KvResponse::decode_for(&command, response).ok()?.outcome {
         Ok(_) => None,
-        // The node reads the member registry again, and retries.
+        // The node reads the member registry again, and retries; or it drops its initial settings.
         Err(KvError::Outdated) => return Some(vec![ModelCommand::Nothing]),
         Err(error) => Some(rejection_of(error)?),
     };
@@ -42,6 +42,8 @@ pub(super) fn decode(command: &Bytes, response: &Bytes) -> Option<Vec<ModelComma
         // Settings and members.
         KvCommand::SetLimits(settings) => requested(Request::Settings(limits(settings).into())),
         KvCommand::SetRetention(kept) => requested(Request::Settings(retention(kept).into())),
+        KvCommand::ChangeLimits(change) => requested(Request::Settings(limits_change(change))),
+        KvCommand::ChangeRetention(change) => requested(Request::Settings(retention_change(change))),
         // All nodes of a run have the same flags, so the model's limits must stay as they are.
         KvCommand::RecordFlags(_) => vec![ModelCommand::Nothing],
         KvCommand::SetMembers(registry) => vec![ModelCommand::SetMembers(cluster::registry(registry)?)],
@@ -59,6 +61,17 @@ pub(super) fn limits(settings: Settings) -> settings::Limits {
 
 pub(super) fn retention(Retention { seconds, bytes }: Retention) -> settings::Retention {
     settings::Retention { keep_seconds: seconds, keep_bytes: bytes }
+}
+
+pub(super) fn limits_change(change: LimitsChange) -> settings::SettingsRequest {
+    let LimitsChange { quota_bytes, txn_ops_max, txn_rows_max, txn_bytes_max, is_initial: _ } = change;
+    let txn_ops_max = txn_ops_max.map(u64::from);
+    settings::SettingsRequest::SetLimits { quota_bytes, txn_ops_max, txn_rows_max, txn_bytes_max }
+}
+
+pub(super) fn retention_change(change: RetentionChange) -> settings::SettingsRequest {
+    let RetentionChange { seconds, bytes, is_initial: _ } = change;
+    settings::SettingsRequest::SetRetention { keep_seconds: seconds, keep_bytes: bytes }
 }
 
 /// `None` if no command of a client gets this error.

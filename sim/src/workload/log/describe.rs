@@ -70,6 +70,8 @@ fn describe_kv_command(command: KvCommand) -> Option<String> {
         KvCommand::LeaseRenew { ids } => LeaseRequest::KeepAlive { ids }.to_string(),
         KvCommand::SetLimits(settings) => SettingsRequest::from(commands::limits(settings)).to_string(),
         KvCommand::SetRetention(retention) => SettingsRequest::from(commands::retention(retention)).to_string(),
+        KvCommand::ChangeLimits(change) => commands::limits_change(change).to_string(),
+        KvCommand::ChangeRetention(change) => commands::retention_change(change).to_string(),
         KvCommand::SetMembers(registry) => ModelCommand::SetMembers(cluster::registry(registry)?).to_string(),
         KvCommand::RecordFlags(_) => "record a member's flags".to_owned(),
         KvCommand::RecordBackup(_) => "record a backup".to_owned(),

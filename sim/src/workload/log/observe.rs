@@ -17,6 +17,7 @@ pub(super) fn observe(state: &BTreeMap<Bytes, Bytes>, is_tick: bool) -> Observed
     Observed {
         revision: quorate_kv::revision(state).cast_signed(),
         compacted: compacted.cast_signed(),
+        keep_bytes: quorate_kv::Retention::read(state).bytes,
         leases: if is_tick { quorate_kv::leases(state) } else { Vec::new() },
         used_bytes: usage.used_bytes,
         is_compacting: usage.is_compacting,

@@ -70,6 +70,7 @@ pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
             let quota = Task::Settings(Flow::QuotaAboveUsage(draw.rng.below(2)));
             Task::Sequence(vec![quota, put(draw, 0)])
         }
+        5 if !has_bulk => concurrent_limits(draw),
         // The lowest limits still allow the transactions of locks. A small budget also makes small deletes large.
         5..8 if !has_bulk => send(SettingsRequest::SetLimits {
             quota_bytes: None,
@@ -85,15 +86,31 @@ pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
     Some(as_administrator(draw, task))
 }
 
+/// Changes two limits at once, each with its own request.
+fn concurrent_limits(draw: &mut Draw<'_>) -> Task {
+    let change = |txn_ops_max, txn_rows_max| {
+        send(SettingsRequest::SetLimits { quota_bytes: None, txn_ops_max, txn_rows_max, txn_bytes_max: None })
+    };
+    let txn_ops_max = draw.rng.between(7, 200);
+    let txn_rows_max = draw.one_of(&[90, 150, Limits::default().txn_rows_max]);
+    Task::Concurrent(vec![change(Some(txn_ops_max), None), change(None, Some(txn_rows_max))])
+}
+
 /// With `history_s`, clients limit the history to at most that many seconds.
 pub(super) fn draw_retention(draw: &mut Draw<'_>) -> Option<Task> {
     let task = if draw.workload.history_s > 0 && draw.chance(700) {
         let seconds = draw.rng.between(1, draw.workload.history_s.into());
         let bytes = draw_quota(draw.workload, draw.rng);
-        send(SettingsRequest::SetRetention {
-            keep_seconds: draw.one_of(&[Some(seconds), Some(seconds), Some(seconds), Some(0), None]),
-            keep_bytes: draw.one_of(&[Some(bytes), Some(0), None]),
-        })
+        let keep_seconds = draw.one_of(&[Some(seconds), Some(seconds), Some(seconds), Some(0), None]);
+        let keep_bytes = draw.one_of(&[Some(bytes), Some(0), None]);
+        if seconds.is_multiple_of(2) {
+            Task::Concurrent(vec![
+                send(SettingsRequest::SetRetention { keep_seconds, keep_bytes: None }),
+                send(SettingsRequest::SetRetention { keep_seconds: None, keep_bytes }),
+            ])
+        } else {
+            send(SettingsRequest::SetRetention { keep_seconds, keep_bytes })
+        }
     } else {
         send(SettingsRequest::GetHistory)
     };
@@ -131,7 +148,7 @@ pub(super) fn without_quota(draw: &mut Draw<'_>, task: Task) -> Task {
     if draw.has(Feature::Quota) { Task::Sequence(vec![set_quota(draw, 0), task]) } else { task }
 }
 
-/// A change can undo a concurrent one, so with bulk data every change names the work budget.
+/// On an earlier release, a change can undo a concurrent one. So with bulk data every change names the work budget.
 pub(super) fn set_quota(draw: &Draw<'_>, bytes: u64) -> Task {
     let budget = draw.has(Feature::Bulk).then_some(BUDGET);
     let txn_rows_max = budget.map(|it| it.rows);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use e2e::{DEADLINE, Node, TestDir, cli_ok, eventually, start_node, wait_voters};
 use quorate_check::history::Operation;
+use quorate_kv::SKIPPED_BY_NEW_CLUSTER;
 
 use super::backup::Backup;
 use super::{
@@ -21,7 +22,7 @@ fn restore_and_grow(backup: &Backup, directory: &TestDir) -> Operation {
     wait_voters(&node, &["restored", "second"]);
     second.wait_ready();
     let revision = second.client().put("again", "1").done().expect("a healthy cluster").revision;
-    assert_eq!(Some(revision - 1), list.outcome.revision());
+    assert_eq!(Some(revision - 1 - SKIPPED_BY_NEW_CLUSTER), list.outcome.revision());
     list
 }
 

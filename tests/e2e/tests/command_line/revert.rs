@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::shell::Shell;
 use super::tls::with_tls;
 
-/// A node that keeps a history, and a client for it.
+/// A node with a key outside the reverted prefixes, and a client for it.
 fn one_node(test: &str) -> (Cluster, Shell, Client) {
     let cluster = Cluster::started(test, 1);
     let sh = Shell::of(&cluster);
@@ -53,6 +53,18 @@ fn interact(sh: &Shell, flags: &str, meanwhile: &str, reply: &str) -> String {
     let typing = format!("{}; ({meanwhile}) >&2; echo {reply}; {}", wait("y/N"), wait("^code"));
     let script = format!("script -qc 'quorate revert {flags}; echo code $?' /dev/null");
     sh.ok(&format!(": > screen; ({typing}) | {script} > screen; tr -d '\\r' < screen"))
+}
+
+#[test]
+fn mistake_just_after_the_first_put_is_undone() {
+    let cluster = Cluster::started("cli-revert-first", 1);
+    let sh = Shell::of(&cluster);
+    let mut client = Client::new(cluster.nodes[0].api_port, e2e::DEADLINE);
+    let put = client.send("PUT", "/kv/config/limits", Some(b"50")).expect("a response");
+    assert_eq!(put.json()["revision"], 1);
+    assert_eq!(client.send("DELETE", "/kv/config/limits", None).expect("a response").status, 200);
+    sh.ok("quorate revert --prefix config/ --to-revision 1 --yes");
+    assert_eq!(sh.ok("quorate get config/limits").trim(), "50");
 }
 
 #[test]

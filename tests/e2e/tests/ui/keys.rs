@@ -30,9 +30,7 @@ pub fn a_put_appears(page: &UiPage, api: &ApiClient) {
     api.put(KEY, &document(3, "5s"));
     page.shows("value", &document(3, "5s"));
 
-    // Viewing keys has not enabled the MVCC history.
     page.click("tab-history");
-    page.click("keep-history");
     page.shows("history", "The history begins");
     page.click("tab-keys");
 }

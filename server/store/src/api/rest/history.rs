@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use axum::extract::State;
-use quorate_kv::Retention;
+use quorate_kv::RetentionChange;
 use serde::{Deserialize, Serialize};
 
 use super::api::{RestApi, RestResult};
@@ -38,12 +38,9 @@ fn respond(HistoryStatus { revision, oldest: begins, retention }: HistoryStatus)
 
 pub(crate) async fn put(State(api): State<RestApi>, body: Body) -> RestResult {
     let example = r#"{"keep_seconds": 3600, "keep_bytes": 1073741824}; 0 means no limit"#;
-    let change: RetentionBody = api.read_json(body, example).await?;
-    let failed = |error| Problem::from(error).for_write();
-    let before = api.store.history().await.map_err(failed)?;
-    let seconds = change.keep_seconds.unwrap_or(before.retention.seconds);
-    let retention = Retention { seconds, bytes: change.keep_bytes.unwrap_or(before.retention.bytes) };
-    api.store.set_retention(retention).await.map_err(failed)?;
+    let RetentionBody { keep_seconds, keep_bytes } = api.read_json(body, example).await?;
+    let change = RetentionChange { seconds: keep_seconds, bytes: keep_bytes, is_initial: false };
+    let changed = api.store.change_retention(change).await.map_err(|error| Problem::from(error).for_write())?;
     // The write is applied, so the client must get a success even if this node can no longer read.
-    respond(api.store.history().await.unwrap_or(HistoryStatus { retention, ..before }))
+    respond(api.store.history().await.unwrap_or(changed))
 }

@@ -4,8 +4,7 @@ use std::num::{NonZeroU32, NonZeroU64};
 
 use axum::body::Body;
 use axum::extract::State;
-use quorate::Work;
-use quorate_kv::Settings;
+use quorate_kv::{LimitsChange, Settings};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -42,15 +41,14 @@ pub(crate) async fn put(State(api): State<RestApi>, body: Body) -> RestResult {
     let example = "{\"quota_bytes\": 2147483648, \"txn_ops_max\": 128, \"txn_rows_max\": 100000, \
                    \"txn_bytes_max\": 134217728}; 0 disables the quota";
     let LimitsBody { quota_bytes, txn_ops_max, txn_rows_max, txn_bytes_max } = api.read_json(body, example).await?;
-    let failed = |error| Problem::from(error).for_write();
-    let now = api.store.usage().await.map_err(failed)?.settings.unwrap_or_default();
-    let txn_ops_max = txn_ops_max.map_or(now.txn_ops_max, u32::from);
-    let work_max = Work {
-        rows: txn_rows_max.map_or(now.work_max.rows, u64::from),
-        bytes: txn_bytes_max.map_or(now.work_max.bytes, u64::from),
+    let change = LimitsChange {
+        quota_bytes,
+        txn_ops_max: txn_ops_max.map(u32::from),
+        txn_rows_max: txn_rows_max.map(u64::from),
+        txn_bytes_max: txn_bytes_max.map(u64::from),
+        is_initial: false,
     };
-    let settings = Settings::new(quota_bytes.unwrap_or(now.quota_bytes), txn_ops_max).with_work_max(work_max);
-    api.store.configure(settings).await.map_err(failed)?;
+    let settings = api.store.change_limits(change).await.map_err(|error| Problem::from(error).for_write())?;
     // The write is applied, so the client must get a success even if this node can no longer read.
     get(State(api)).await.or_else(|_| respond(settings, None))
 }

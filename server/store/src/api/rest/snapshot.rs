@@ -21,6 +21,7 @@ pub(crate) async fn get(State(api): State<RestApi>, uri: Uri) -> RestResult {
         query(&api.store.node().read(consistency).await?, |_| ())?;
     }
     let (body, disposition) = if is_etcd {
+        api.store.bind_before_backup().await;
         let (pieces, recorder) = api.store.etcd_snapshot(api.store.node().read(consistency).await?).await?;
         let bytes = recorder.record_after(pieces.map(|piece| piece.map(|piece| piece.bytes)));
         (Body::from_stream(bytes), "attachment; filename=\"snapshot.db\"")

@@ -1,11 +1,11 @@
 // The changes of one key, newest first: what changed, and who changed it.
 
-import { get, request } from './api.js';
+import { get } from './api.js';
 import { difference } from './diff.js';
-import { badge, button, h, notice, show } from './dom.js';
+import { badge, button, h, show } from './dom.js';
 import { count } from './format.js';
 import { inPath } from './key.js';
-import { failure, poll } from './poll.js';
+import { poll } from './poll.js';
 import { ofItem } from './value.js';
 import { byline, writers } from './writers.js';
 
@@ -16,20 +16,13 @@ export function history(parent, signal, key) {
   parent.append(errors, list);
   /** Where each page before this one began. */
   const trail = [];
-  let [before, drawn, isKept] = [null, null, false];
+  let [before, drawn] = [null, null];
   const turn = to => {
     before = to;
     readNow();
   };
-  const begin = () => request('cluster/history', { method: 'PUT', body: '{}' }).then(readNow, error => list.append(failure(error)));
 
   const readNow = poll({ signal, everyMs: 2000, errors }, async () => {
-    // Reading a key's history would start the store's history, which is the user's decision.
-    isKept ||= (await get('cluster/history')).begins != null;
-    if (!isKept) {
-      return show(list, notice('info', h('p', 'This cluster keeps no old values. Keeping them takes some disk space, and a little time for each write.'),
-        button('Keep a history from now on', begin, { id: 'keep-history' })));
-    }
     // The newest change shows whether the page is still current.
     const newest = await get(`history/${inPath(key)}`, { limit: 1, before });
     const state = [before, newest.changes[0]?.mod_revision].join();

@@ -1,7 +1,7 @@
 // The keys as a tree, split at `/`. Only open folders are read, a page at a time and without values.
 //
 // The tree polls the revision and reloads the folders when it changes. A watch would cost the node work for every
-// write, and would make the store keep a history.
+// write.
 
 import { get } from './api.js';
 import { FolderCounts } from './counts.js';

@@ -55,7 +55,7 @@ export function watch(main, signal) {
   const own = ownKeys(chosen => start((prefix.value = label(chosen))));
   main.append(h('section.card', form('form.bar', start, prefix, controls), own, state, list));
   signal.addEventListener('abort', () => life?.abort());
-  listener.state('none', 'Not started. A watch makes the cluster keep a history, if it keeps none yet.');
+  listener.state('none', 'Not started.');
   if (kept.hasStarted) run(kept.isRunning);
   draw();
   if (isRoot()) poll({ signal, everyMs: 2000 }, async () => (await addWriters(kept.rows)) && draw());

@@ -113,12 +113,12 @@ async fn request_durations_have_etcds_types_outcomes_and_buckets() {
 #[tokio::test]
 async fn scrape_writes_nothing_and_does_not_start_the_history() {
     let server = Server::start().await;
-    server.send("PUT", "/kv/a", "1").await;
+    server.send("DELETE", "/kv/a", "").await;
     let before = server.store.node().metrics().last_index;
     let response = server.send("GET", "/metrics?any=thing", "").await;
     assert_eq!(response.headers()["content-type"], "text/plain; version=0.0.4; charset=utf-8");
     assert_eq!(response.headers()["cache-control"], "no-store");
-    server.assert_lines(&["quorate_keys 1", "quorate_revision 1", &format!("quorate_last_index {before}")]).await;
+    server.assert_lines(&["quorate_keys 0", "quorate_revision 0", &format!("quorate_last_index {before}")]).await;
     assert!(!quorate_kv::keeps_history(&server.store.node().store().view()));
     assert_eq!(server.send("POST", "/metrics", "").await.status(), 405);
 }

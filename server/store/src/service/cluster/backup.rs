@@ -28,6 +28,7 @@ impl Service {
         if consistency == Consistency::Stale {
             require_data(&self.node.read(consistency).await?)?;
         }
+        self.bind_before_backup().await;
         let recorder = match self.host() {
             Some(_) => self.backup_recorder(&self.node.read(consistency).await?)?,
             None => BackupRecorder { store: self.as_node(), backup: None },
@@ -36,6 +37,20 @@ impl Service {
         // Checked afterwards, so that the permissions are no older than the backup.
         self.read_as_root(Consistency::Stale).await?;
         Ok((parts, recorder))
+    }
+
+    /// Makes the revision of a restored store jump before it is backed up. Otherwise a restore of that backup would
+    /// jump to the same revision, and repeat this cluster's fencing tokens. A backup must also work if no write does.
+    pub(crate) async fn bind_before_backup(&self) {
+        if self.is_initialized() || !self.node.has_leader() {
+            return;
+        }
+        let bind = async { if self.has_unbound_history().await? { self.initialize().await } else { Ok(()) } };
+        if let Err(error) = Box::pin(bind).await {
+            tracing::warn!(
+                "a backup begins before the store is bound to this cluster; repeat it after a write: {error}"
+            );
+        }
     }
 
     /// The recorder of a backup that has all writes of `view`.

@@ -82,7 +82,7 @@ impl Service {
 
     /// Admits the nodes of reserved slots, and removes those whose slots are gone.
     async fn fill_slots(&self) -> Result<OpenSlots> {
-        // Not `Service::view`: a store that gets only REST requests keeps no history.
+        // Not `Service::view`: it would take an empty store to revision 1.
         let view = self.node.read(Consistency::Stale).await?;
         if self.options.initial.is_some() && !self.load_identity(&view)? {
             // The initial settings had to wait until all members were upgraded.

@@ -67,6 +67,8 @@ impl Service {
             (KvCommand::Put(put), Some(KvOutcome::Put { .. })) => Some(modified(&put.request.key[..])),
             (KvCommand::Delete { key, .. }, Some(KvOutcome::Delete { deleted: true })) => Some(modified(&key[..])),
             (KvCommand::LeaseRevoke { id }, Some(_)) => Some(WriteEffect::Revoked { revision, lease: *id }),
+            // The client whose request happens to initialize the store has not sent these.
+            (KvCommand::Init { .. } | KvCommand::SetVolumeSize { .. }, _) => return,
             _ => None,
         };
         observer.record_write(effect, self.shared_caller());

@@ -4,10 +4,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorate::Consistency;
 use quorate::inside::Runtime;
+use quorate::{Consistency, StateRef};
 use quorate_kv::api::ResponseHeader;
-use quorate_kv::{KvCommand, KvError, Retention};
+use quorate_kv::{KvCommand, KvError, Retention, RetentionChange, V9_COMPLETE_HISTORY};
 
 use crate::service::{Error, Idempotency, Result, Service};
 
@@ -22,14 +22,34 @@ pub(crate) struct HistoryStatus {
     pub(crate) retention: Retention,
 }
 
-impl Service {
-    pub(crate) async fn history(&self) -> Result<HistoryStatus> {
-        let view = self.node.read(Consistency::Linearizable).await?;
-        Ok(view.query(|state| HistoryStatus {
+impl HistoryStatus {
+    fn read(state: &dyn StateRef) -> Self {
+        Self {
             revision: quorate_kv::revision(state),
             oldest: quorate_kv::keeps_history(state).then(|| quorate_kv::compacted(state)),
             retention: Retention::read(state),
-        })?)
+        }
+    }
+}
+
+impl Service {
+    pub(crate) async fn history(&self) -> Result<HistoryStatus> {
+        let view = self.node.read(Consistency::Linearizable).await?;
+        Ok(view.query(|state| HistoryStatus::read(state))?)
+    }
+
+    /// Changes some limits of the retention. Returns the status before the change, with the resulting retention.
+    pub(crate) async fn change_retention(&self, change: RetentionChange) -> Result<HistoryStatus> {
+        let view = self.node.read(Consistency::Linearizable).await?;
+        let status =
+            view.query(|state| HistoryStatus { retention: change.result(state), ..HistoryStatus::read(state) })?;
+        // Older members can only replace both limits.
+        let is_atomic = view.membership().machine_version() >= V9_COMPLETE_HISTORY;
+        let command =
+            if is_atomic { KvCommand::ChangeRetention(change) } else { KvCommand::SetRetention(status.retention) };
+        drop(view);
+        self.execute(&command, Idempotency::NONE).await?;
+        Ok(status)
     }
 
     pub(crate) async fn set_retention(&self, retention: Retention) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Puts, deletes, paged listings and history reads. Only operations that need the MVCC history start it.
+//! Puts, deletes, paged listings and history reads.
 
 use std::sync::Arc;
 

@@ -3,6 +3,9 @@
 //!
 //! Several requests can share one queue entry: a retry may arrive before the first node notices the disconnect. So each
 //! request writes the key, and deletes it only if it was the last writer and no other can have been granted the lock.
+//!
+//! An etcd client with the same lease shares the entry, too, and takes the lock without a write. So the entry of a
+//! client's lease is never deleted once it is first.
 
 mod queue;
 mod state;
@@ -15,10 +18,10 @@ use quorate::inside::{Moment, Runtime};
 use quorate::{Bytes, Consistency, Reason};
 use quorate_core::probe;
 use quorate_kv::KvError;
-use quorate_kv::api::{Compare, CompareTarget, KeyValue, Operand, PutRequest, Request, TxnResponse};
+use quorate_kv::api::{KeyValue, PutRequest, Request, TxnResponse};
 
+use self::queue::{Dequeued, range_results, txn};
 pub(crate) use self::queue::{ElectionObserver, LOCK_TTL_S, LockKey};
-use self::queue::{range_results, txn};
 use self::state::LockState;
 pub(super) use self::state::QueueReads;
 pub(crate) use self::state::{OwnEntry, QueueKeys, QueueScan};
@@ -135,13 +138,13 @@ async fn serve(
         Select3::Second(outcome) => Some(outcome),
         Select3::First(()) | Select3::Third(()) => None,
     };
+    // The entry of a client's lease could become first while it is kept, and would then hold the lock for nobody.
+    let is_kept = request_id.is_some() && (waiter.owns_lease || waiter.is_retry() || matches!(outcome, Some(Err(_))));
     match outcome {
-        Some(Ok(failed @ (LockOutcome::TimedOut(_) | LockOutcome::Lost))) => {
-            match waiter.dequeue(matches!(failed, LockOutcome::Lost)).await {
-                Ok(_) => return drop(client.send(Ok(failed))),
-                Err(error) => drop(client.send(Err(error.after_write()))),
-            }
-        }
+        Some(Ok(failed @ (LockOutcome::TimedOut(_) | LockOutcome::Lost))) => match waiter.give_up(failed).await {
+            Ok(outcome) => return drop(client.send(Ok(outcome))),
+            Err(error) => drop(client.send(Err(error.after_write()))),
+        },
         Some(Ok(held)) => match client.send(Ok(held)) {
             Ok(()) => return,
             Err(_unsent) => {}
@@ -149,7 +152,7 @@ async fn serve(
         Some(Err(error)) => drop(client.send(Err(error.after_write()))),
         None => {}
     }
-    if request_id.is_some() {
+    if is_kept {
         Runtime::sleep(LOCK.retry_grace.get()).await;
         let is_removed = waiter.abandon().await;
         LOCK.retry_grace.record(is_removed);
@@ -282,13 +285,23 @@ impl<'a> LockWaiter<'a> {
         Ok(true)
     }
 
+    /// Leaves the queue after a failed wait. An entry that has become first meanwhile, and must stay, wins after all.
+    async fn give_up(&mut self, failed: LockOutcome) -> Result<LockOutcome> {
+        if self.dequeue(matches!(failed, LockOutcome::Lost)).await? != Dequeued::IsFirst {
+            return Ok(failed);
+        }
+        probe!("lock: an entry becomes first between its timeout and its removal");
+        self.wait(Some(Duration::ZERO)).await
+    }
+
     /// Retries [`dequeue`](Self::dequeue) for a client that has left. Returns whether that removed the entry.
     async fn abandon(&self) -> bool {
         for _ in 0..LOCK.dequeue_attempts.get() {
             match self.dequeue(false).await {
-                Ok(is_removed) => {
+                Ok(dequeued) => {
                     LOCK.dequeue_attempts.record(false);
-                    return is_removed;
+                    probe!("lock: an abandoned entry stays, because it is first", dequeued == Dequeued::IsFirst);
+                    return dequeued == Dequeued::Removed;
                 }
                 Err(Error::NotApplied(Reason::Stopping) | Error::Permission(_)) => return false,
                 Err(_) => Runtime::sleep(DEQUEUE_BACKOFF).await,
@@ -298,24 +311,27 @@ impl<'a> LockWaiter<'a> {
         false
     }
 
-    /// Returns whether the entry was lost or is now removed. If this fails, or the client has lost its permission, the
-    /// key stays until its lease ends.
-    async fn dequeue(&self, is_lost: bool) -> Result<bool> {
-        let leave = txn(
-            Compare {
-                target: CompareTarget::Mod.into(),
-                operand: Some(Operand::ModRevision(self.written)),
-                ..self.lock_key.exists()
-            },
-            vec![self.lock_key.delete()],
-            vec![],
-        );
+    /// Removes the entry, unless it was lost. If this fails, or the client has lost its permission, the key stays until
+    /// its lease ends.
+    async fn dequeue(&self, is_lost: bool) -> Result<Dequeued> {
         let store = self.store;
-        let is_gone = is_lost || (self.may_dequeue && store.txn(leave).await?.succeeded);
+        let lock_key = &self.lock_key;
+        let is_unchanged = lock_key.is_written_at(self.written);
+        let dequeued = if is_lost {
+            Dequeued::Removed
+        } else if !self.may_dequeue {
+            Dequeued::IsShared
+        } else if !self.owns_lease {
+            store.dequeue_unless_first(lock_key, is_unchanged).await?
+        } else if store.txn(txn(is_unchanged, vec![lock_key.delete()], vec![])).await?.succeeded {
+            Dequeued::Removed
+        } else {
+            Dequeued::IsShared
+        };
         // A retry that finds no entry grants another lease.
-        if is_gone && self.owns_lease {
-            drop(store.revoke(self.lock_key.lease, Idempotency::NONE).await);
+        if dequeued == Dequeued::Removed && self.owns_lease {
+            drop(store.revoke(lock_key.lease, Idempotency::NONE).await);
         }
-        Ok(is_gone)
+        Ok(dequeued)
     }
 }

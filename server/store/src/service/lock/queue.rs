@@ -17,6 +17,7 @@ use super::state::{LockState, OwnEntry, QueueKeys, QueueScan, queue_bounds, queu
 use crate::service::{
     Error, EventFilter, Idempotency, Result, Service, ServiceError, WatchSpec, WatchStream, WatchUpdate, WatchWakeup,
 };
+use crate::tuning::LOCK;
 
 /// The TTL of the lease granted to a client that brings none.
 pub(crate) const LOCK_TTL_S: i64 = 60;
@@ -29,6 +30,16 @@ pub(crate) struct LockKey {
     /// The key's create revision. It increases with each holder, so it serves as a fencing token.
     pub(crate) revision: i64,
     pub(crate) lease: i64,
+}
+
+/// The result of an attempt to remove an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Dequeued {
+    Removed,
+    /// It stays, because any request with its lease may have been granted the lock.
+    IsFirst,
+    /// Another request has written or deleted it.
+    IsShared,
 }
 
 impl Service {
@@ -52,6 +63,7 @@ impl Service {
         let Some(Response::Txn(joined)) = entered.responses.pop().and_then(|op| op.response) else {
             return Err(Error::unexpected_response());
         };
+        let is_creator = joined.succeeded;
         let (_, [own]) = range_results(joined);
         let own = own.ok_or_else(Error::unexpected_response)?;
         lock_key.revision = own.create_revision;
@@ -59,9 +71,9 @@ impl Service {
             probe!("election: a campaign finds its entry with another value");
             self.proclaim(&lock_key, value).await?;
         }
-        let mut waiting = DequeueOnDrop(Some((self.clone(), lock_key.clone())));
+        let mut waiting = DequeueOnDrop { entry: Some((self.clone(), lock_key.clone())), is_creator };
         let acquired = self.wait_until_first(&lock_key).await?;
-        waiting.0 = None;
+        waiting.entry = None;
         Ok(acquired.map(|header| (header, lock_key)))
     }
 
@@ -75,6 +87,36 @@ impl Service {
             let Some(KeyValue { key: before, .. }) = queue.predecessor else { return Ok(Some(header)) };
             self.wait_for_deletion(header, [&before, &lock_key.key]).await?;
         }
+    }
+
+    /// Removes the entry of a campaign whose client has stopped waiting.
+    async fn withdraw(&self, lock_key: &LockKey, is_creator: bool) -> Result<()> {
+        let is_unshared = lock_key.is_written_at(lock_key.revision);
+        if is_creator && self.dequeue_unless_first(lock_key, is_unshared).await? != Dequeued::IsShared {
+            return Ok(());
+        }
+        // A REST request may share the entry. It holds the lock even behind keys that only etcd's clients wait for.
+        for _ in 0..LOCK.dequeue_attempts.get() {
+            let queue = self.position(lock_key, QueueKeys::Leased).await?;
+            let Some((_, before)) = queue.own.zip(queue.predecessor) else { break };
+            let before = LockKey { key: before.key, revision: before.create_revision, ..lock_key.clone() };
+            let leave = Request::Txn(txn(lock_key.exists(), vec![lock_key.delete()], vec![]));
+            if self.txn(txn(before.exists(), vec![leave], vec![])).await?.succeeded {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes an entry if `is_own` holds, unless the entry is first: another request with its lease may hold the lock.
+    pub(super) async fn dequeue_unless_first(&self, lock_key: &LockKey, is_own: Compare) -> Result<Dequeued> {
+        let unless_first = Request::Txn(txn(lock_key.is_first(), vec![], vec![lock_key.delete()]));
+        let mut done = self.txn(txn(is_own, vec![unless_first], vec![])).await?;
+        Ok(match done.responses.pop().and_then(|op| op.response) {
+            Some(Response::Txn(inner)) if inner.succeeded => Dequeued::IsFirst,
+            Some(_) => Dequeued::Removed,
+            None => Dequeued::IsShared,
+        })
     }
 
     /// The current queue, as seen from an entry.
@@ -130,6 +172,10 @@ impl LockKey {
         }
     }
 
+    pub(super) fn is_written_at(&self, revision: i64) -> Compare {
+        Compare { target: CompareTarget::Mod.into(), operand: Some(Operand::ModRevision(revision)), ..self.exists() }
+    }
+
     fn is_first(&self) -> Compare {
         self.compare_queue(CompareResult::Greater, self.revision - 1)
     }
@@ -160,15 +206,18 @@ impl LockKey {
 
 /// Removes an entry when its client stops waiting, unless it is first by then: the client may have retried at another
 /// node, and hold the lock.
-struct DequeueOnDrop(Option<(Service, LockKey)>);
+struct DequeueOnDrop {
+    entry: Option<(Service, LockKey)>,
+    /// Whether this campaign has created the key.
+    is_creator: bool,
+}
 
 impl Drop for DequeueOnDrop {
     fn drop(&mut self) {
-        let Some((store, lock_key)) = self.0.take() else { return };
-        let unless_first = Request::Txn(txn(lock_key.is_first(), vec![], vec![lock_key.delete()]));
-        let leave = txn(lock_key.exists(), vec![unless_first], vec![]);
+        let Some((store, lock_key)) = self.entry.take() else { return };
+        let is_creator = self.is_creator;
         // If this fails, the key expires with its lease.
-        drop(Runtime::spawn(async move { drop(store.txn(leave).await) }));
+        drop(Runtime::spawn(async move { drop(store.withdraw(&lock_key, is_creator).await) }));
     }
 }
 

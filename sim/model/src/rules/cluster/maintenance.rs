@@ -114,7 +114,7 @@ fn describes(call: &ClusterCall<'_>, result: Result<&ClusterResponse, Rejection>
         }
         (LastWriter { key, .. }, _) => {
             let last = mvcc.revisions_from(0).rev().flat_map(|it| &it.events).find(|event| event.key == *key);
-            let is_forgotten = |revision| mvcc.cluster.is_none() || revision <= mvcc.compacted;
+            let is_forgotten = |revision| !mvcc.keeps_history() || revision <= mvcc.compacted;
             match result {
                 Ok(ClusterResponse::Writers { revisions, deleted }) => {
                     last.is_some_and(|last| *revisions == [last.revision] && *deleted == Some(last.kv.is_none()))

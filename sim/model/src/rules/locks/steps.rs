@@ -127,13 +127,11 @@ fn may_dequeue(attempt: Attempt<'_>, before: &Step, after: &Step, kv: &KeyValue)
     let Attempt { run, call, request } = attempt;
     let may_time_out = matches!(request.method, AcquireMethod::Post { wait_ms: Some(_), .. });
     let has_left = may_time_out || call.outcome != Outcome::Closed || call.completed_ns <= after.applied_ns;
-    if attempt.is_granted() || !has_left {
+    if attempt.is_granted() || !has_left || Attempt::all(run).any(|it| it.is_granted_entry(kv)) {
         return false;
     }
     if request.is_rest() {
-        // A holder protects a shared entry by writing it. etcd's API does not, so the two cannot safely share a lease.
-        let is_held = Attempt::all(run).any(|it| it.request.is_rest() && it.is_granted_entry(kv));
-        attempt.may_have_written(&before.state, kv) && !is_held
+        attempt.may_have_written(&before.state, kv)
     } else {
         attempt.may_own(&before.state, kv) && before.state.queue(&request.name, false).first() != Some(&kv)
     }

@@ -180,6 +180,21 @@ fn a_rejection_has_a_cause() {
     }
 }
 
+#[test]
+fn a_rest_waiter_leaves_the_entry_that_an_etcd_client_holds() {
+    for (is_dequeued, violated) in [(false, None), (true, Some(HOLDER_STAYS))] {
+        let (mut run, waiter) = contended(POST);
+        let etcd = run.start(acquire(2, AcquireMethod::Lock));
+        run.complete(waiter, Outcome::Closed);
+        unlock(&mut run, 1);
+        run.complete(etcd, ok(LockResponse::Locked { revision: 4, key: entry(2).key }));
+        if is_dequeued {
+            dequeue(&mut run, 2);
+        }
+        assert_eq!(run.violated(), violated);
+    }
+}
+
 /// The transaction counts up to 47 rows: 11 for its parts, 2 reads of its key, and 32 for a scan that visits 2.
 #[test]
 fn the_work_budget_applies_to_the_transaction_of_a_lock() {

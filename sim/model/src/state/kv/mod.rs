@@ -20,6 +20,9 @@ const RAW_VALUES_VERSION: u32 = 2;
 const KEY_FIRST_VERSION: u32 = 6;
 /// From this version on, a watch can start at the revision to which a restore has jumped.
 const WATCHABLE_JUMP_VERSION: u32 = 7;
+/// From this version on, the first write starts the history, which stays below the quota, and a change of the settings
+/// is atomic.
+pub(crate) const COMPLETE_HISTORY_VERSION: u32 = 9;
 
 impl State {
     pub(super) fn execute_kv(&mut self, context: &Context, request: &KvRequest) -> Result<KvResponse, Rejection> {
@@ -30,7 +33,8 @@ impl State {
             _ if self.mvcc.cluster.is_none() => return Err(Rejection::NoHistory),
             _ => {}
         }
-        match request {
+        let revision = self.mvcc.revision;
+        let response = match request {
             KvRequest::Range(range) | KvRequest::RangeStream { range, .. } => self.range(range),
             KvRequest::Put(put) => self.put(put),
             KvRequest::Delete(delete) => Ok(self.delete(delete)),
@@ -45,13 +49,20 @@ impl State {
             KvRequest::List(list) => self.list(list),
             KvRequest::History(history) => self.history(history),
             KvRequest::Malformed(_) => Err(Rejection::Malformed),
+        };
+        if context.version >= COMPLETE_HISTORY_VERSION && !self.mvcc.keeps_history() && self.mvcc.revision > revision {
+            self.mvcc.began = revision;
+            self.mvcc.compacted = revision.max(1);
         }
+        response
     }
 
     /// Starts the history, or takes over that of another cluster. Revision 0 means "now" to clients, so it is skipped.
     pub(crate) fn init(&mut self, context: &Context, cluster: u64) {
         let mvcc = &mut self.mvcc;
-        if mvcc.cluster.replace(cluster) == Some(cluster) {
+        let before = mvcc.cluster.replace(cluster);
+        let is_started_by_write = before.is_none() && mvcc.keeps_history() && !mvcc.is_restored;
+        if before == Some(cluster) || is_started_by_write {
             return;
         }
         // The old cluster may have started its history after the backup.

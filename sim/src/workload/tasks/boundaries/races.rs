@@ -18,7 +18,12 @@ pub(super) fn draw(draw: &mut Draw<'_>) -> Option<Task> {
     let task = if !draw.is_rest() {
         (draw.has(Feature::Elections) && draw.has(Feature::History)).then(|| overtaken_observer(draw))?
     } else if draw.has(Feature::Locks) && draw.chance(800) {
-        if draw.chance(400) { revoked_winner(draw) } else { abandoned_attempt(draw) }
+        match draw.rng.below(10) {
+            0..3 => revoked_winner(draw),
+            3..6 => abandoned_attempt(draw),
+            6..9 => rest_waiter_leaves_etcd_waiter(draw),
+            _ => etcd_waiter_leaves_rest_holder(draw),
+        }
     } else {
         draw.has(Feature::Maintenance).then(health_reports)?
     };
@@ -74,4 +79,37 @@ fn abandoned_attempt(draw: &mut Draw<'_>) -> Task {
     let attempts = Task::Sequence(vec![attempt(2 * WAIT_MS), attempt(draw.rng.skewed(1, 20))]);
     let grants = [id, id + 1].map(|id| lease(LeaseRequest::Grant { id, ttl_s: 2 }));
     Task::Sequence(vec![Task::Concurrent(grants.into()), Task::Lock(lock::Flow::Hold(holder, attempts.into()))])
+}
+
+/// A client of each API waits with one lease. The REST client gives up about when the other one gets the lock.
+fn rest_waiter_leaves_etcd_waiter(draw: &mut Draw<'_>) -> Task {
+    let id = lease_id(draw);
+    let name = ByteString::from(format!("lock/{}", draw.unique_name()));
+    let post = AcquireMethod::Post { ttl_s: None, wait_ms: None };
+    let request = |lease, method| Acquire { name: name.clone(), lease, value: ByteString::default(), method };
+    let wait = |method, idempotency_key, linger_ms| {
+        Task::Lock(lock::Flow::Wait { request: request(id + 1, method), idempotency_key, timeout_ms: 100, linger_ms })
+    };
+    let etcd = wait(AcquireMethod::Lock, None, 2 * WAIT_MS);
+    let rest = match draw.rng.below(3) {
+        // With a key, the node keeps the entry for a retry, and removes it later.
+        0 => wait(post, Some(draw.unique_name()), 0),
+        1 => wait(post, None, draw.rng.skewed(1, 20) - 1),
+        _ => wait(AcquireMethod::Post { ttl_s: None, wait_ms: Some(100 - draw.rng.skewed(1, 30)) }, None, WAIT_MS),
+    };
+    let grants = [id, id + 1].map(|id| lease(LeaseRequest::Grant { id, ttl_s: 5 }));
+    let hold = lock::Flow::Hold(request(id, post), Task::Sequence(vec![etcd, rest]).into());
+    Task::Sequence(vec![Task::Concurrent(grants.into()), Task::Lock(hold)])
+}
+
+/// A REST client holds a lock behind a key for which only etcd's clients wait. One shares its lease, and leaves.
+fn etcd_waiter_leaves_rest_holder(draw: &mut Draw<'_>) -> Task {
+    let id = lease_id(draw);
+    let name = format!("lock/{}", draw.unique_name());
+    let request = |method| Acquire { name: name.as_str().into(), lease: id, value: ByteString::default(), method };
+    let wait = |method| Task::SendFor(Request::Lock(LockRequest::Acquire(request(method))), WAIT_MS);
+    let waiters = vec![wait(AcquireMethod::Lock), wait(AcquireMethod::Post { ttl_s: None, wait_ms: None })];
+    let value = draw.value_of(0);
+    let document = put(draw, format!("{name}/owner").into(), value, id);
+    Task::Sequence(vec![lease(LeaseRequest::Grant { id, ttl_s: 2 }), document, Task::Concurrent(waiters)])
 }

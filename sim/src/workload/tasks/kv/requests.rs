@@ -14,7 +14,7 @@ use crate::workload::tasks::{Draw, Task};
 const PAGE_ITEMS: usize = 500;
 
 impl Draw<'_> {
-    /// Whether the run may start a history. A store without one is a mode of its own.
+    /// Whether the run may send requests that need a history. Plain writes alone are a mode of their own.
     pub(crate) fn allows_history(&self) -> bool {
         self.features.has_etcd() || self.has(Feature::History)
     }

@@ -97,11 +97,12 @@ async fn start_with_slow_sweep() -> Router {
     node.ready().await.expect("it leads");
     let store = Service::with_options(node, StoreOptions::default());
     let (app, _) = routes(store.clone());
-    let settings = quorate_kv::Settings::new(0, 900);
-    store.configure(settings).await.expect("it is set");
+    let limits = quorate_kv::LimitsChange { txn_ops_max: Some(900), ..Default::default() };
+    store.change_limits(limits).await.expect("it is set");
     put_all(&app, 0..900, 1_300).await;
     // Two keys in each step.
-    store.configure(settings.with_work_max(quorate::Work { rows: 64, bytes: 1 << 20 })).await.expect("it is set");
+    let limits = quorate_kv::LimitsChange { txn_rows_max: Some(64), txn_bytes_max: Some(1 << 20), ..limits };
+    store.change_limits(limits).await.expect("it is set");
     app
 }
 
@@ -234,11 +235,36 @@ async fn many_resuming_watchers_get_exact_events_and_no_early_progress() {
     join(join_all((0..8).map(&client)), write(HISTORY_END + 1..=LAST)).await;
 }
 
+/// The state machine of a member that is not upgraded yet.
+struct Version8;
+
+impl quorate::StateMachine for Version8 {
+    fn apply(&self, context: &quorate::Context, command: &Bytes, state: &mut dyn quorate::StateMut) -> Bytes {
+        Kv.apply(context, command, state)
+    }
+
+    fn version(&self) -> u32 {
+        quorate_kv::V8_ARCHIVE_RESTORE
+    }
+
+    fn next_deadline(&self, context: &quorate::Context, state: &dyn quorate::StateRef) -> Option<std::time::Duration> {
+        Kv.next_deadline(context, state)
+    }
+
+    fn on_deadline(&self, context: &quorate::Context, state: &mut dyn quorate::StateMut) {
+        Kv.on_deadline(context, state);
+    }
+
+    fn layout(&self) -> quorate_core::Layout {
+        Kv.layout()
+    }
+}
+
 #[tokio::test]
 async fn a_watch_from_a_revision_without_events_is_cancelled_and_the_next_revision_is_whole() {
-    // Document puts do not start the history, so their revisions have no events.
+    // Before machine version 9, puts of documents started no history, so their revisions have no events.
     for commands in [0, 1, 2] {
-        let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
+        let node = Node::start(NodeConfig::in_memory("n1"), Version8).await.expect("it starts");
         node.ready().await.expect("it leads");
         let document = Document::parse(&"1".into()).expect("JSON");
         for _ in 0..commands {

@@ -360,7 +360,7 @@ components:
         begins:
           type: [integer, "null"]
           format: int64
-          description: The oldest readable revision. Null if no history is kept.
+          description: The oldest readable revision. Null until a write has started the history.
         keep_seconds: &limit {$ref: "common.yaml#/components/schemas/Count", description: 0 means no limit.}
         keep_bytes: *limit
     NewRetention:
