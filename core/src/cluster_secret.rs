@@ -65,15 +65,14 @@ pub enum OfferDecision {
     Reject,
 }
 
-/// Decides on an offer. `held` is the secret that the node has stored.
-pub fn decide_offer(held: Option<&ClusterSecret>, offer: &ClusterSecret) -> OfferDecision {
+/// Decides on an offer. `held` is the secret that the node has stored. A node that is not a member of the offer's
+/// cluster yet may have got that from anyone, so it always takes the latest offer.
+pub fn decide_offer(held: Option<&ClusterSecret>, offer: &ClusterSecret, is_member: bool) -> OfferDecision {
     let Some(held) = held.filter(|held| held.cluster == offer.cluster) else { return OfferDecision::Store };
-    match (held.is_enforced, held.key == offer.key) {
-        (true, true) => OfferDecision::Acknowledge,
-        (true, false) => OfferDecision::Reject,
-        (false, true) if !offer.is_enforced => OfferDecision::Acknowledge,
-        (false, _) => OfferDecision::Store,
+    if held.key != offer.key {
+        return if held.is_enforced && is_member { OfferDecision::Reject } else { OfferDecision::Store };
     }
+    if offer.is_enforced && !held.is_enforced { OfferDecision::Store } else { OfferDecision::Acknowledge }
 }
 
 /// What a member needs to tell other members from strangers. Its file is a CRC, then protobuf.
@@ -120,17 +119,19 @@ mod tests {
     }
 
     #[test]
-    fn only_an_enforced_secret_of_the_same_cluster_is_never_replaced() {
+    fn only_the_enforced_secret_of_a_member_is_never_replaced() {
         use OfferDecision::{Acknowledge, Reject, Store};
         // The offers: the same key, the same key enforced, another key, another key enforced.
         let offers = [secret(7, 1, false), secret(7, 1, true), secret(7, 2, false), secret(7, 2, true)];
-        for (held, decisions) in [
-            (None, [Store; 4]),
-            (Some(secret(8, 1, true)), [Store; 4]),
-            (Some(secret(7, 1, false)), [Acknowledge, Store, Store, Store]),
-            (Some(secret(7, 1, true)), [Acknowledge, Acknowledge, Reject, Reject]),
+        for (held, is_member, decisions) in [
+            (None, true, [Store; 4]),
+            (Some(secret(8, 1, true)), true, [Store; 4]),
+            (Some(secret(7, 1, false)), true, [Acknowledge, Store, Store, Store]),
+            (Some(secret(7, 1, true)), true, [Acknowledge, Acknowledge, Reject, Reject]),
+            (Some(secret(7, 1, true)), false, [Acknowledge, Acknowledge, Store, Store]),
         ] {
-            assert_eq!(offers.each_ref().map(|offer| decide_offer(held.as_ref(), offer)), decisions, "{held:?}");
+            let decide = |offer| decide_offer(held.as_ref(), offer, is_member);
+            assert_eq!(offers.each_ref().map(decide), decisions, "{held:?}");
         }
     }
 

@@ -204,6 +204,9 @@ impl PeerService for PeerHandler {
             let text = format!("cluster {cluster} has removed node {}", hello.node_id);
             return Err(HandshakeError::new(RejectCode::Removed, text));
         }
+        if !self.node.members.has_enforced_secret() && self.node.members.is_alone() {
+            return Err(HandshakeError::new(RejectCode::Busy, "this node knows of no other member yet"));
+        }
         Ok(())
     }
 

@@ -103,18 +103,24 @@ impl Transcript {
         self.mac(key, ACCEPTING).verify_slice(proof).is_ok()
     }
 
-    /// The accepting side: demands a proof of one of `keys`. If it is valid, returns this side's proof of that key.
+    /// The accepting side: demands a proof, and returns it.
     pub(super) async fn challenge(
-        hello: Bytes,
-        keys: &[Vec<u8>],
+        &self,
         (read, write): (&mut DynRead, &mut DynWrite),
         buf: &mut BytesMut,
-    ) -> io::Result<Option<Bytes>> {
-        let this = Self { hello, nonce: random_bytes().into() };
-        write.write(small_frame(FrameKind::Ping, 0, 0, vec![this.nonce.clone()])).await?;
-        let response = read_handshake(read, buf).await?;
-        let key = keys.iter().find(|key| this.mac(key, DIALLING).verify_slice(&response.payload).is_ok());
-        Ok(key.map(|key| this.proof(key, ACCEPTING)))
+    ) -> io::Result<Bytes> {
+        write.write(small_frame(FrameKind::Ping, 0, 0, vec![self.nonce.clone()])).await?;
+        Ok(read_handshake(read, buf).await?.payload)
+    }
+
+    /// The accepting side: the one of `keys` that the dialling side has proven, if any.
+    pub(super) fn proven_key(&self, keys: Vec<Vec<u8>>, proof: &[u8]) -> Option<Vec<u8>> {
+        keys.into_iter().find(|key| self.mac(key, DIALLING).verify_slice(proof).is_ok())
+    }
+
+    /// The accepting side: its proof for the welcome.
+    pub(super) fn welcome_proof(&self, key: &[u8]) -> Bytes {
+        self.proof(key, ACCEPTING)
     }
 
     fn proof(&self, key: &[u8], side: &[u8]) -> Bytes {

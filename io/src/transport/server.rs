@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{BoxStream, StreamExt, unfold};
 use openraft_rt::{AsyncRuntime, Select2, Select3};
+use quorate_core::cluster_secret::ClusterSecret;
 use quorate_core::snapshot::ResumePoint;
 use quorate_core::wire::secret::ProofField;
 use quorate_core::wire::{
@@ -25,7 +26,7 @@ use super::frames::{read_handshake, small_frame};
 use super::handshake::{LocalIdentity, NO_SECRET, SharedIdentity, clusters_differ};
 use super::handshake_limit::{HandshakeLimit, RejectionLog};
 use super::known_peers::PresenceGuard;
-use super::proof::Transcript;
+use super::proof::{Transcript, random_bytes};
 use super::queue::{BoundedQueue, Latch, PushError, detach};
 use crate::platform::net::{Listener, Net, PeerCredential, ReadHalf, WriteHalf};
 use crate::platform::{DynListener, DynNet, DynPlatform, DynRead, DynWrite, Moment, Runtime};
@@ -156,10 +157,12 @@ impl PeerServer {
         }
     }
 
-    /// Closes the connections of nodes that have proven nothing.
-    pub(crate) fn disconnect_strangers(&self) {
-        for connection in lock(&self.shared.connections).open.values().filter(|it| !it.peer.has_credential) {
-            connection.close();
+    /// Closes the connections of nodes that have neither a certificate nor this secret.
+    pub(crate) fn disconnect_strangers(&self, secret: &ClusterSecret) {
+        for connection in lock(&self.shared.connections).open.values() {
+            if connection.credential.is_none() && connection.key.as_ref() != Some(&secret.key) {
+                connection.close();
+            }
         }
     }
 
@@ -194,6 +197,7 @@ struct Admitted {
     write: DynWrite,
     buf: BytesMut,
     peer: PeerIdentity,
+    key: Option<Vec<u8>>,
     presence: PresenceGuard,
 }
 
@@ -255,14 +259,18 @@ impl<S: PeerService> Acceptor<S> {
         let wanted = DialTarget::decode(frame.payload.clone()).map_err(io::Error::other)?;
         let nonce = ProofField::of_payload(frame.payload.clone()).map_err(io::Error::other)?;
         let hello = Hello::decode(frame.payload.clone()).map_err(io::Error::other)?;
-        let keys = self.shared.identity.keys().of_dialler(hello.cluster_id);
-        let mut proof = None;
-        if !nonce.is_empty() && !keys.is_empty() {
-            let challenge = Transcript::challenge(frame.payload, &keys, (&mut read, &mut write), &mut buf);
-            proof = self.in_time(challenge).await?;
+        let keys = || self.shared.identity.keys().of_dialler(hello.cluster_id);
+        let mut key = None;
+        let mut own_proof = None;
+        if !nonce.is_empty() && !keys().is_empty() {
+            let transcript = Transcript { hello: frame.payload, nonce: random_bytes().into() };
+            let proof = self.in_time(transcript.challenge((&mut read, &mut write), &mut buf)).await?;
+            // A key that was replaced during the wait proves nothing.
+            key = transcript.proven_key(keys(), &proof);
+            own_proof = key.as_ref().map(|key| transcript.welcome_proof(key));
         }
         let Hello { cluster_id, node_id, process, .. } = hello;
-        let has_credential = proof.is_some() || read.credential().is_some();
+        let has_credential = key.is_some() || read.credential().is_some();
         let peer = PeerIdentity { node_id, cluster_id, process, name: hello.name.clone(), has_credential };
         // This comes first, because `check_hello` updates what this node knows about the peer.
         if let Err(why) = self.shared.identity.check_binding(&peer, read.credential().as_deref()) {
@@ -282,9 +290,9 @@ impl<S: PeerService> Acceptor<S> {
         };
         let LocalIdentity { cluster_id, node_id, process, name, .. } = self.shared.identity.get();
         let mut welcome = Welcome { version, cluster_id, node_id, process, name }.encode();
-        welcome.extend(proof.map(ProofField::to_suffix));
+        welcome.extend(own_proof.map(ProofField::to_suffix));
         self.in_time(write.write(small_frame(FrameKind::Welcome, 0, 0, welcome))).await?;
-        Ok(Admitted { read, write, buf, peer, presence })
+        Ok(Admitted { read, write, buf, peer, key, presence })
     }
 
     /// One step of a handshake. Each has its own timeout, so that a distant peer has time for all round trips.
@@ -324,9 +332,7 @@ impl<S: PeerService> Acceptor<S> {
             return Err(HandshakeError::new(RejectCode::OtherCluster, text));
         }
         admitted?;
-        let keys = self.shared.identity.keys();
-        // The two clusters differ only if one is none. A node has the secret just before it is admitted.
-        let is_trusted = has_credential || !(keys.is_enforced(local.cluster_id) || keys.is_enforced(hello.cluster_id));
+        let is_trusted = has_credential || !self.shared.identity.keys().is_enforced(local.cluster_id);
         let presence = self.shared.identity.known().admit(hello.node_id, &hello.process, is_trusted);
         let presence = presence.inspect_err(|error| {
             if error.code == RejectCode::Busy {
@@ -341,7 +347,7 @@ impl<S: PeerService> Acceptor<S> {
     }
 
     async fn serve(self: Arc<Self>, admitted: Admitted, from: String) {
-        let Admitted { read, write, buf, peer, presence } = admitted;
+        let Admitted { read, write, buf, peer, key, presence } = admitted;
         let node_id = peer.node_id;
         let credential = read.credential();
         let (read, write) = self.shared.identity.traffic().meter(node_id, read, write);
@@ -349,6 +355,7 @@ impl<S: PeerService> Acceptor<S> {
         let frames_max = self.config.queue_frames_max.saturating_add(self.config.requests_max);
         let connection = Arc::new(InboundConnection {
             peer,
+            key,
             credential,
             outbox: BoundedQueue::new(frames_max, self.config.queue_bytes_max),
             closed: Latch::new(),
@@ -406,6 +413,8 @@ impl InboundStream {
 /// The accepting side of one connection.
 struct InboundConnection {
     peer: PeerIdentity,
+    /// The key that the peer has proven.
+    key: Option<Vec<u8>>,
     credential: Option<Arc<dyn PeerCredential>>,
     outbox: Outbox,
     closed: Latch,

@@ -192,14 +192,14 @@ impl ClusterFormation {
                 if let Err(error) = this.ctx.persist(FILE_NAME, admission.to_file()).await {
                     return this.life.fail(error);
                 }
-                // While this node had no secret, anyone could connect as a member.
-                if this.ctx.identity.keys().secret(cluster).is_some()
-                    && let Some(server) = &*lock(&this.ctx.server)
-                {
-                    server.disconnect_strangers();
-                }
                 this.ctx.identity.update_membership(Some(at));
                 this.ctx.identity.set_cluster(cluster);
+                // Until now anyone could connect as a member, and could even offer this node a secret to prove.
+                if let Some(secret) = this.ctx.identity.keys().secret(cluster)
+                    && let Some(server) = &*lock(&this.ctx.server)
+                {
+                    server.disconnect_strangers(&secret);
+                }
                 {
                     let mut announcement = lock(&this.announcement);
                     announcement.cluster = cluster.0;

@@ -166,7 +166,8 @@ impl MemberChanges {
             Some(term) => self.ctx.identity.cluster() == cluster && self.is_in_term(term),
             None => self.cluster.awaits_admission(),
         };
-        match decide_offer(self.ctx.identity.keys().secret(cluster).as_ref(), &offer) {
+        let held = self.ctx.identity.keys().secret(cluster);
+        match decide_offer(held.as_ref(), &offer, self.ctx.identity.cluster() == cluster) {
             OfferDecision::Reject => return Err(invalid("this node enforces another secret")),
             OfferDecision::Acknowledge => {}
             OfferDecision::Store if may_store() => self.store_secret(offer).await?,

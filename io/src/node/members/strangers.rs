@@ -3,11 +3,14 @@
 //! A cluster admits any node, unless it has a peer token or its state machine demands a credential. It then admits a
 //! node with a peer credential, and an initial member that was late for the bootstrap. An operator adds all others.
 
+use quorate_core::cluster_secret::SECRET_LEVEL;
 use quorate_core::wire::MemberErrorKind::Conflict;
 use quorate_core::wire::WriteError;
-use quorate_core::{Member, probe};
+use quorate_core::{Member, Membership, probe};
 
 use super::{ChangeResult, MemberChanges, rejected};
+use crate::platform::net::Net;
+use crate::platform::security::PeerMode;
 use crate::request::Consistency;
 use crate::sync::lock;
 use crate::transport::PeerIdentity;
@@ -15,7 +18,7 @@ use crate::transport::PeerIdentity;
 impl MemberChanges {
     /// The member that gets the request checks it, before the leader dials an address that the sender has chosen.
     pub(super) async fn check_stranger(&self, from: &PeerIdentity, member: &Member) -> ChangeResult<()> {
-        if from.has_credential {
+        if from.has_credential || self.is_token_required() {
             return Ok(());
         }
         let invited = self.invited_addrs();
@@ -68,13 +71,37 @@ impl MemberChanges {
         }
     }
 
+    /// Whether this node has formed its cluster alone, and has added nobody. No peer can then be a member, so a store
+    /// that was restored or forced is protected even before it has a secret.
+    pub(crate) fn is_alone(&self) -> bool {
+        let is_own = |id| id == self.ctx.node_id();
+        self.initial_members().is_some_and(|initial| initial.members.len() == 1)
+            && self.ctx.consensus.members().all().all(|(id, _)| is_own(id))
+    }
+
+    /// Whether the network has already demanded the token of every peer, also of one with an older binary.
+    fn is_token_required(&self) -> bool {
+        let config = &self.ctx.config;
+        config.peer_token.is_some() && config.peer_mode == PeerMode::Require && self.ctx.platform.net().is_secure()
+    }
+
+    /// The first membership of the cluster, if this node was in it.
+    fn initial_members(&self) -> Option<Membership> {
+        let record = lock(&self.cluster.announcement).record.clone()?;
+        (record.cluster_id() == self.ctx.identity.cluster()).then(|| record.membership())
+    }
+
     /// The addresses of the listed nodes without which this node has formed its cluster.
     fn absent_initial_members(&self) -> Vec<String> {
-        let record = lock(&self.cluster.announcement).record.clone();
-        let Some(record) = record.filter(|record| record.cluster_id() == self.ctx.identity.cluster()) else {
+        // In a cluster that an older binary has formed, such a node may have joined and been removed long ago. The
+        // record of a restore has one member, and no level.
+        let is_new = |initial: &Membership| match initial.feature_level() {
+            0 => initial.members.len() == 1,
+            level => level >= SECRET_LEVEL,
+        };
+        let Some(Membership { members: present, .. }) = self.initial_members().filter(is_new) else {
             return Vec::new();
         };
-        let present = record.membership().members;
         let listed = self.ctx.config.initial_cluster.members.iter();
         let absent = listed.filter(|(name, _)| present.values().all(|member| member.name != **name));
         absent.flat_map(|(_, addrs)| addrs.clone()).collect()

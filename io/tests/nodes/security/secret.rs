@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use quorate::{ClusterId, NewMember, Node, NodeConfig, PeerMode};
+use quorate::{ClusterId, LogId, NewMember, Node, NodeConfig, NodeId, PeerMode};
 use quorate_core::bootstrap::DEFAULT_TOKEN;
 use tempfile::TempDir;
 use tokio::net::TcpStream;
@@ -53,6 +53,21 @@ fn a_member_needs_the_secret_and_can_get_it_back_from_another() {
 
         fs::copy(secret_file(&configs[0]), secret_file(&configs[2])).unwrap();
         nodes.extend(cluster([configs[2].clone()]).await);
+        stop(nodes).await;
+    });
+}
+
+#[test]
+fn a_single_node_accepts_no_member_before_it_has_a_secret() {
+    run(async {
+        let addr = &addrs(1)[0];
+        let mut config = NodeConfig::in_memory("n1").bootstrap([("n1", addr)]);
+        // At this level it never gets one.
+        config.feature_level = 4;
+        let nodes = cluster([config]).await;
+        let mut claim = hello(nodes[0].cluster_id(), NodeId(7), "n2");
+        claim.membership = Some(LogId::new(1_000, 1_000_000));
+        fails_with(send_hello(TcpStream::connect(addr).await.unwrap(), &claim).await.unwrap(), &["no other member"]);
         stop(nodes).await;
     });
 }

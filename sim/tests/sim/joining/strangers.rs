@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use quorate::inside::transport::{LocalIdentity, PeerClient, PeerTarget, SharedIdentity};
 use quorate::inside::{DynPlatform, Platform};
-use quorate::{ClusterId, NewMember, NodeId, TransportConfig};
+use quorate::{ClusterId, LogId, NewMember, NodeId, TransportConfig};
+use quorate_core::cluster_secret::ClusterSecret;
 use quorate_core::process::Process;
-use quorate_core::wire::Request;
+use quorate_core::wire::secret::SecretRequest;
+use quorate_core::wire::{Request, Response};
 use quorate_sim::SplitMix;
-use quorate_sim::platform::{Machine, run};
+use quorate_sim::platform::{Machine, SimPlatform, run};
 use serde_json::json;
 
 use super::{JoinFixture, NEW, addr, boot_with, config, is_ok, name};
@@ -51,6 +53,8 @@ async fn keep_out(seed: u64) {
         fixture.wait(50, "the node is not told how to join").await;
     }
 
+    let planted = plant_secret(&impostor, fixture.gateways[0].node.cluster_id(), stranger.node_id()).await;
+
     // The impostor has shut no member out, and the new member can prove itself to each of them.
     while stranger.cluster_id() == ClusterId::NONE {
         let node = fixture.gateways[0].node.clone();
@@ -58,6 +62,11 @@ async fn keep_out(seed: u64) {
         let added = fixture.machines[0].spawn(async move { node.add_member(new).await }).expect("it runs").await;
         fixture.wait(50, &format!("the node is not added: {added:?}")).await;
     }
+    let target = PeerTarget { node: None, addrs: vec![addr(NEW)] };
+    let read = async move { planted.call(&target, &Request::ReadIndex, Duration::from_secs(5)).await };
+    let response = impostor.spawn(read).expect("it runs").await.expect("nobody kills it meanwhile");
+    assert!(response.is_err(), "seed {seed}: a connection from before the admission is served: {response:?}");
+    impostor.kill();
     fixture.restart(NEW).await;
     while !fixture.gateways.iter().all(|it| it.node.health().ready.is_ok() && it.node.membership().members.len() == 4) {
         fixture.wait(50, "not all four members are ready").await;
@@ -71,9 +80,7 @@ async fn impersonate(machine: &Machine, cluster_id: ClusterId, node_id: NodeId, 
         // A process outside consensus, as in a rebuild, and one that would replace the member's.
         let later = Process { boot_epoch: 1_000, run: 1, term: 1_000, ..Process::default() };
         for process in [Process::default(), later] {
-            let identity = LocalIdentity { cluster_id, node_id, process, name: String::new(), membership: None };
-            let platform = DynPlatform::new(platform.disk().clone(), platform.net().clone());
-            let peers = PeerClient::new(platform, SharedIdentity::new(identity), TransportConfig::default());
+            let peers = client(&platform, cluster_id, node_id, process);
             let target = PeerTarget { node: None, addrs: vec![addr.clone()] };
             is_served |= peers.call(&target, &Request::ReadIndex, Duration::from_secs(5)).await.is_ok();
         }
@@ -82,6 +89,29 @@ async fn impersonate(machine: &Machine, cluster_id: ClusterId, node_id: NodeId, 
     let is_served = attempt.await.expect("nobody kills it meanwhile");
     machine.kill();
     is_served
+}
+
+/// Offers the waiting node a secret of the impostor's choice, and stays connected to it as a member.
+async fn plant_secret(machine: &Machine, cluster_id: ClusterId, waiting: NodeId) -> PeerClient {
+    let planted = machine.boot(move |platform| async move {
+        let peers = client(&platform, cluster_id, NodeId(1), Process::default());
+        let offer = ClusterSecret { cluster: cluster_id.0, key: vec![1; 32], is_enforced: true };
+        let request = SecretRequest { node: waiting.0, offer: Some(offer), term: None };
+        let target = PeerTarget { node: None, addrs: vec![addr(NEW)] };
+        let response = peers.call(&target, &Request::Bootstrap(request.into_ping()), Duration::from_secs(5)).await;
+        assert!(matches!(response, Ok(Response::Bootstrap(_))), "it cannot know its cluster yet: {response:?}");
+        peers
+    });
+    planted.await.expect("nobody kills it meanwhile")
+}
+
+/// A client that has no keys.
+fn client(platform: &SimPlatform, cluster_id: ClusterId, node_id: NodeId, process: Process) -> PeerClient {
+    // With an older membership, it would only be told that it was removed.
+    let membership = Some(LogId::new(1_000, 1_000_000));
+    let identity = LocalIdentity { cluster_id, node_id, process, name: String::new(), membership };
+    let platform = DynPlatform::new(platform.disk().clone(), platform.net().clone());
+    PeerClient::new(platform, SharedIdentity::new(identity), TransportConfig::default())
 }
 
 impl JoinFixture {
