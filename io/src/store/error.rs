@@ -82,7 +82,7 @@ pub enum StoreError {
 }
 
 /// The errno of a bad sector, and of a checksum mismatch on btrfs and ZFS.
-pub(super) const EIO: i32 = 5;
+pub(crate) const EIO: i32 = 5;
 
 /// The newest supported format below `version`. Only the index has a second format version.
 fn newest_before(version: u64) -> u16 {

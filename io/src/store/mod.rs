@@ -108,6 +108,7 @@ pub(crate) use batch::ApplyBatch;
 pub(crate) use builder::{BuiltGeneration, GenerationBuilder, layout_for};
 pub(crate) use corrupt_values::{CorruptValues, RepairTask};
 pub use directory::{StoreDirectory, store_name};
+pub(crate) use error::EIO;
 pub(crate) use error::Result;
 pub use error::StoreError;
 pub(crate) use gc::RowSizeEstimate;

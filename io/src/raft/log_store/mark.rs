@@ -16,6 +16,7 @@ use crate::disk::jobs::Jobs;
 use crate::disk::reread::read_decoded;
 use crate::platform::{AsyncRuntime, DynDisk, DynFile, Instant, Moment, Runtime};
 use crate::reserve::{Reserve, replace_file_reserved};
+use crate::store::EIO;
 use crate::sync::lock;
 
 /// The pause between two updates of the mark.
@@ -29,6 +30,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) fn read_mark(disk: &DynDisk, dir: &Path) -> io::Result<Option<Result<StoredMark, HeaderError>>> {
     match read_decoded(disk, &dir.join(FILE_NAME), StoredMark::decode) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        // A bad sector, or a checksum mismatch on btrfs and ZFS.
+        Err(error) if error.raw_os_error() == Some(EIO) => Ok(Some(Err(HeaderError::Invalid))),
         read => read.map(Some),
     }
 }
@@ -67,12 +70,12 @@ impl MarkFile {
             return Ok(false);
         }
         let updated = self.stored.updated(mark);
-        match self.file.write_at(updated.slot_at(), &mark.encode()) {
+        match self.file.write_at(updated.slot_at(), &mark.encode()).and_then(|()| self.file.sync()) {
             // A copy-on-write file system needs space for this. The mark can wait, so the reserve is left to the log.
+            // The other slot is intact, and the next attempt writes this one again.
             Err(error) if is_full(&error) => return Ok(false),
             written => written?,
         }
-        self.file.sync()?;
         self.stored = updated;
         Ok(true)
     }

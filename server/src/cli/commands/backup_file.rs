@@ -60,6 +60,11 @@ pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
 impl BackupFile {
     /// `-` is standard input.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
+        let moved = quorate_store::inside::node_files_in(path);
+        if moved != path {
+            let why = format!("its member was removed, and the data is in {}; name that directory", moved.display());
+            return Err(io::Error::other(why));
+        }
         if path.join("member/snap/db").exists() && !quorate::inside::has_data(path)? {
             let why =
                 "this is a data directory of etcd; start a node on it with --migrate-from-etcd, or name a snapshot";

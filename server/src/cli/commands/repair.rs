@@ -115,6 +115,10 @@ impl Repair {
 fn lock_stopped(dir: &Path) -> CmdResult<Vec<File>> {
     let name = dir.display();
     let mut files = vec![File::open(dir).map_err(at(dir))?];
+    let moved = quorate_store::inside::node_files_in(dir);
+    if moved != dir {
+        bail!("the member of {name} was removed, and its data is in {}; name that directory", moved.display());
+    }
     if !has_data(dir).map_err(at(dir))? && !dir.join("store").exists() {
         bail!("{name} contains no node data; name the directory of --data-dir");
     }
