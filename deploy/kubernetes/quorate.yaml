@@ -125,6 +125,11 @@ spec:
             - {name: QUORATE_INITIAL_CLUSTER_TOKEN, value: "quorate"}
             - {name: QUORATE_API_ADDR, value: ":8080"}
             - {name: QUORATE_ADVERTISE_CLIENT_URL, value: "$(QUORATE_NAME).quorate-peers:8080"}
+            # The names by which clients in other namespaces reach the nodes. Add your own, such as an Ingress's.
+            - name: NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: QUORATE_ALLOWED_HOSTS
+              value: "quorate.$(NAMESPACE),$(QUORATE_NAME).quorate-peers.$(NAMESPACE)"
             - {name: QUORATE_REPLACE_LOST_MEMBER, value: "true"}
             - {name: QUORATE_PEER_TOKEN_FILE, value: /peer/token}
             # Members prove the cluster's own secret, and a joining node the token. So pods can gain or change the token

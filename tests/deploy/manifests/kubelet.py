@@ -82,7 +82,10 @@ def variables_of(pod, container):
             if error.code != 404 or not source["configMapRef"].get("optional"):
                 raise
     for variable in container.get("env", []):
-        value = pod["metadata"]["name"] if "valueFrom" in variable else variable["value"]
+        if "valueFrom" in variable:
+            value = pod["metadata"][variable["valueFrom"]["fieldRef"]["fieldPath"].removeprefix("metadata.")]
+        else:
+            value = variable["value"]
         variables[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda found: variables.get(found[1], found[0]), value)
     return variables
 

@@ -152,6 +152,13 @@ spec:
             {{- include "quorate.identityEnv" . | nindent 12 }}
             - {name: QUORATE_API_ADDR, value: ":{{ $port }}"}
             - {name: QUORATE_ADVERTISE_CLIENT_URL, value: "$(QUORATE_NAME).{{ $name }}-peers{{ $domain }}:{{ $port }}"}
+            {{- if and (not $domain) (not (hasKey (.Values.extraEnv | default dict) "QUORATE_ALLOWED_HOSTS")) }}
+            # The names by which clients in other namespaces reach the nodes. Add your own, such as an Ingress's.
+            - name: NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: QUORATE_ALLOWED_HOSTS
+              value: "{{ $name }}.$(NAMESPACE),$(QUORATE_NAME).{{ $name }}-peers.$(NAMESPACE)"
+            {{- end }}
             - {name: QUORATE_REPLACE_LOST_MEMBER, value: "true"}
             {{- if include "quorate.hasMetricsPort" . }}
             - {name: QUORATE_METRICS_ADDR, value: ":2381"}
