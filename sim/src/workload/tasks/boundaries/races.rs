@@ -71,10 +71,16 @@ fn abandoned_attempt(draw: &mut Draw<'_>) -> Task {
     let id = lease_id(draw);
     let name = ByteString::from(format!("lock/{}", draw.unique_name()));
     let method = AcquireMethod::Post { ttl_s: None, wait_ms: None };
-    let [holder, waiter] =
+    let [holder, mut waiter] =
         [id, id + 1].map(|lease| Acquire { name: name.clone(), lease, value: draw.unique_name().into(), method });
+    // With a lease of the server, attempts share an entry through their key. The lease outlasts the wait for a retry.
+    let idempotency_key = draw.chance(500).then(|| draw.unique_name());
+    if idempotency_key.is_some() {
+        waiter = Acquire { lease: 0, method: AcquireMethod::Post { ttl_s: Some(5), wait_ms: None }, ..waiter };
+    }
     let attempt = |linger_ms| {
-        Task::Lock(lock::Flow::Wait { request: waiter.clone(), idempotency_key: None, timeout_ms: 100, linger_ms })
+        let idempotency_key = idempotency_key.clone();
+        Task::Lock(lock::Flow::Wait { request: waiter.clone(), idempotency_key, timeout_ms: 100, linger_ms })
     };
     let attempts = Task::Sequence(vec![attempt(2 * WAIT_MS), attempt(draw.rng.skewed(1, 20))]);
     let grants = [id, id + 1].map(|id| lease(LeaseRequest::Grant { id, ttl_s: 2 }));
