@@ -40,7 +40,7 @@ impl Report {
             OutputFormat::Text if self.text.is_empty() => String::new(),
             OutputFormat::Text => escape::lines(self.text.as_bytes()),
             OutputFormat::Json => escape::json_line(self.json.to_string().as_bytes()),
-            OutputFormat::Raw if self.raw.is_empty() => String::new(),
+            OutputFormat::Raw if self.raw.is_empty() || self.raw.ends_with('\n') => self.raw.clone(),
             OutputFormat::Raw => format!("{}\n", self.raw),
         }
     }

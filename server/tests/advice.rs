@@ -34,6 +34,7 @@ fn with_example_values(command: &str) -> Vec<String> {
     let command = command.replace("{{ $labels.instance }}", "ADDR").replace("{{ $labels.member }}", "n1");
     let value = |word| match word {
         "ADDR" | "PEER_ADDR" | "URL" => "127.0.0.1:1",
+        "{}" if command.starts_with("member add") => "127.0.0.1:1",
         "SIZE" => "1GiB",
         "N" => "1",
         _ if str::starts_with(word, '{') => "n1",

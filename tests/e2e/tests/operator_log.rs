@@ -135,8 +135,8 @@ fn join_failures_are_logged_once_per_reason_and_peer() {
     assert_eq!(count(&mut nodes[0]), 2);
     let ready = http::get(nodes[0].api_port, "/readyz").expect("the node responds");
     assert!(ready.status == 503 && ready.text().contains("refused"), "{}", ready.text());
-    let members = http::get(nodes[0].api_port, "/cluster/nodes").expect("the node responds");
-    assert!(members.status == 503 && members.text().contains("refused"), "{}", members.text());
+    let members = http::get(nodes[0].api_port, "/cluster/nodes").expect("the node responds").json();
+    assert_eq!(members["missing"].as_array().map(Vec::len), Some(2), "{members}");
 }
 
 #[test]

@@ -34,7 +34,7 @@ pub struct RetentionChange {
     /// See [`Retention::seconds`].
     #[prost(uint64, optional, tag = "1")]
     pub seconds: Option<u64>,
-    /// See [`Retention::bytes`].
+    /// The size limit of the history, in bytes; 0 for no limit.
     #[prost(uint64, optional, tag = "2")]
     pub bytes: Option<u64>,
     /// Whether the change is [outdated](crate::KvError::Outdated) once the store has [`Settings`], or a retention that

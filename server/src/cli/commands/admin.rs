@@ -140,27 +140,30 @@ pub(super) fn path_segment(name: &str) -> String {
     percent::encode(name.as_bytes()).replace('/', "%2F")
 }
 
-async fn list(api: &Endpoints, output: OutputFormat) -> CmdResult<String> {
-    let (node, json) = first_list(api).await?;
-    let parse = || serde_json::from_slice::<NodesResponse>(&json).map_err(|why| AdminError::bad_response(&node, why));
-    Ok(match output {
-        OutputFormat::Json => json_line(&json),
-        OutputFormat::Raw => parse()?.nodes.into_iter().map(|member| member.name + "\n").collect(),
-        OutputFormat::Text => table(&parse()?),
-    })
-}
-
 /// The list of the first node that has one: a node that waits to join has none.
-async fn first_list(api: &Endpoints) -> CmdResult<(Endpoint, Bytes)> {
+async fn list(api: &Endpoints, output: OutputFormat) -> CmdResult<String> {
     let mut first_error = None;
     for node in api.reachable().await {
-        match send(&node, Method::GET, "/cluster/nodes", None).await {
-            Ok(json) => return Ok((node, json)),
-            Err(error) if error.is_auth_failure() => return Err(error),
-            Err(error) => first_error = first_error.or(Some(error)),
+        match list_of(&node, output).await {
+            Err(error) if !error.is_auth_failure() => first_error = first_error.or(Some(error)),
+            listed => return listed,
         }
     }
     Err(first_error.expect("there is an address"))
+}
+
+async fn list_of(node: &Endpoint, output: OutputFormat) -> CmdResult<String> {
+    let json = send(node, Method::GET, "/cluster/nodes", None).await?;
+    let members: NodesResponse = serde_json::from_slice(&json).map_err(|why| AdminError::bad_response(node, why))?;
+    if members.nodes.is_empty() {
+        let missing = members.missing.iter().map(|peer| format!("; {} is missing: {}", peer.name, peer.why));
+        bail!("{node} is in no cluster yet, or has not received its members{}", missing.collect::<String>());
+    }
+    Ok(match output {
+        OutputFormat::Json => json_line(&json),
+        OutputFormat::Raw => members.nodes.into_iter().map(|member| member.name + "\n").collect(),
+        OutputFormat::Text => table(&members),
+    })
 }
 
 /// Sends a membership or leadership change.

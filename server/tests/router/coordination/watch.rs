@@ -83,7 +83,9 @@ async fn a_watch_sees_its_keys_and_each_message_is_one_line() {
     server.delete("/kv/a/1").await.ok();
 
     let value = json!({ "text": "two\nlines" });
-    let item = json!({ "key": "a/1", "value": value, "create_revision": 2, "mod_revision": 2, "version": 1 });
+    let mut item = json!({ "key": "a/1", "value": value, "create_revision": 2, "mod_revision": 2, "version": 1 });
+    // The line breaks of the document cannot be in `value`.
+    item["value_base64"] = json!("ew0KCiJ0ZXh0IjoNInR3b1xubGluZXMiCn0=");
     let mut put = item.clone();
     put["type"] = json!("put");
     put["last"] = json!(true);

@@ -4,6 +4,7 @@ use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::Uri;
+use axum::response::Response;
 use quorate::{MemberError, MissingPeer, NewMember};
 use quorate_core::NodeId;
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use super::api::{RestApi, RestResult};
 use super::query::QueryParams;
 use super::response::json;
-use super::store;
 use crate::api::problem::Problem;
 use crate::util::name::validate_member;
 
@@ -66,8 +66,8 @@ pub struct NodeJson {
     pub why: Option<String>,
 }
 
-pub(crate) async fn nodes(State(api): State<RestApi>) -> RestResult {
-    let mut cluster = store::members(api.store.node())?;
+pub(crate) async fn nodes(State(api): State<RestApi>) -> Response {
+    let mut cluster = api.store.node().cluster();
     let nodes = cluster.nodes.into_iter().map(|node| NodeJson {
         why: cluster.unreachable.remove(&node.id),
         id: node.id.to_string(),
@@ -82,14 +82,14 @@ pub(crate) async fn nodes(State(api): State<RestApi>) -> RestResult {
     });
     let missing = cluster.missing.into_iter();
     let missing = missing.map(|MissingPeer { name, peer_addrs, why }| MissingNodeJson { name, peer_addrs, why });
-    Ok(json(&NodesResponse {
+    json(&NodesResponse {
         cluster_id: cluster.cluster_id.to_string(),
         node_id: cluster.node_id.to_string(),
         term: cluster.term,
         leader: cluster.leader.map(|id| id.to_string()),
         nodes: nodes.collect(),
         missing: missing.collect(),
-    }))
+    })
 }
 
 /// Body of `POST /cluster/nodes`.

@@ -75,7 +75,7 @@ pub struct LogLevelResponse {
 
 pub(crate) async fn slow(State(api): State<RestApi>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
-    store::members(api.store.node())?;
+    store::require_members(api.store.node())?;
     let all = api.store.slow_requests().await;
     let threshold = api.store.slow_threshold();
     let threshold_ms = threshold.as_millis().try_into().unwrap_or(u64::MAX);
@@ -84,7 +84,7 @@ pub(crate) async fn slow(State(api): State<RestApi>, uri: Uri) -> RestResult {
 
 pub(crate) async fn clients(State(api): State<RestApi>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[])?;
-    store::members(api.store.node())?;
+    store::require_members(api.store.node())?;
     let all = api.store.clients().await;
     Ok(sorted_json(&ClientsResponse {
         window_seconds: CLIENTS_WINDOW.as_secs(),

@@ -32,7 +32,7 @@ pub struct ScrubResponse {
 /// `POST /cluster/scrub`.
 pub(crate) async fn scrub(State(api): State<RestApi>, uri: Uri) -> RestResult {
     QueryParams::parse(&uri, &[]).map_err(Problem::for_write)?;
-    store::members(api.store.node()).map_err(Problem::for_write)?;
+    store::require_members(api.store.node()).map_err(Problem::for_write)?;
     let result = api.store.start_scrub().await;
     let started = result.items.into_iter().map(|(name, ())| name).collect();
     Ok(json(&ScrubResponse { started, missing: result.missing }))

@@ -1,6 +1,6 @@
 //! Read helpers that the REST API and the dialects share.
 
-use quorate::{ClusterStatus, Consistency, Node, StateRef, View};
+use quorate::{Consistency, Node, StateRef, View};
 use quorate_core::ClusterId;
 
 use crate::api::problem::Problem;
@@ -15,11 +15,11 @@ pub(crate) async fn cluster(node: &Node, consistency: Consistency) -> Result<Clu
     Some(node.cluster_id()).filter(|id| *id != ClusterId::NONE).ok_or_else(|| Error::no_data().into())
 }
 
-/// The cluster as this node sees it. A node that knows no members returns an error, not an empty cluster.
-pub(crate) fn members(node: &Node) -> Result<ClusterStatus, Problem> {
+/// For a request to all members: a node that knows none returns an error, not an empty result.
+pub(crate) fn require_members(node: &Node) -> Result<(), Problem> {
     let cluster = node.cluster();
     if !cluster.nodes.is_empty() {
-        return Ok(cluster);
+        return Ok(());
     }
     let missing = cluster.missing.iter().map(|peer| format!("; {} is missing: {}", peer.name, peer.why));
     Err(Error::NotReady(format!("{}{}", Error::no_data(), missing.collect::<String>())).into())

@@ -60,7 +60,10 @@ fn is_justified(call: &ClusterCall<'_>, result: Result<&ClusterResponse, Rejecti
         return false;
     }
     match (call.request, result) {
-        (NodeList, Ok(ClusterResponse::Nodes(listed))) => !listed.is_empty() && ever(&|nodes| nodes == listed),
+        // A node knows no members until it has joined.
+        (NodeList, Ok(ClusterResponse::Nodes(listed))) => {
+            ever(&|nodes| nodes == listed) || (listed.is_empty() && call.call.node_index == 0)
+        }
         (NodeAdd { name, addrs, .. }, _) if name.is_empty() || addrs.is_empty() => result == Err(Malformed),
         // No node listens at the addresses that clients add.
         (NodeAdd { .. }, _) => matches!(result, Err(NodeUnreachable | MemberConflict)),
