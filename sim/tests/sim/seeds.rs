@@ -83,7 +83,7 @@ fn hash_line(line: &str) -> Option<(u64, u64)> {
 /// The whole pipeline detects a replica that applies some commands twice, and prints the command that reproduces it.
 #[test]
 fn the_canary_is_found() {
-    for seed in ["4", "5", "9"] {
+    for seed in ["4", "6", "9"] {
         let output = sim(&["canary", "--seed", seed]);
         let text = String::from_utf8_lossy(&output.stdout);
         assert_eq!(output.status.code(), Some(1), "{text}{}", String::from_utf8_lossy(&output.stderr));

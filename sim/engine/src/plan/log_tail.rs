@@ -8,7 +8,7 @@ use crate::SplitMix;
 pub(super) const CLASS: &str = "lost end of a log";
 
 /// The share of runs with this fault. The node stays out afterwards, so a second one would mostly be skipped.
-const RUNS_PER_MILLE: u32 = 120;
+const RUNS_PER_MILLE: u32 = 200;
 
 /// How the end of a log is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
