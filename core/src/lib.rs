@@ -102,7 +102,7 @@ pub use types::{
 };
 
 // The state machine interface.
-pub use machine::{Context, JoinCheck, RevisionSkip, Revisions, StateMachine, StateMut, StateRef, fenced};
+pub use machine::{Authentication, Context, RevisionSkip, Revisions, StateMachine, StateMut, StateRef, fenced};
 pub use value::{Layout, Value, ValueTail};
 
 // Metering of reads.

@@ -249,16 +249,29 @@ pub trait StateMachine: Send + Sync + 'static {
         None
     }
 
-    /// For a machine with users: the check of whether a state admits only nodes that have a peer credential.
+    /// The authentication of a machine that has users.
     #[doc(hidden)]
-    fn join_check(&self) -> Option<JoinCheck> {
+    fn authentication(&self) -> Option<&'static dyn Authentication> {
         None
     }
 }
 
-/// See [`StateMachine::join_check`].
+/// The authentication of a state machine. While it is enabled, a node joins only with a peer credential, and a restore
+/// to an earlier state keeps it enabled.
 #[doc(hidden)]
-pub type JoinCheck = fn(&dyn StateRef) -> bool;
+pub trait Authentication: Sync {
+    /// Whether it is enabled in a state.
+    fn is_enabled(&self, state: &dyn StateRef) -> bool;
+
+    /// Whether this row of a state shows that it is enabled.
+    fn is_enabled_by_row(&self, row: &[u8], value: &Bytes) -> bool;
+
+    /// Whether this command of the log shows that it is enabled.
+    fn is_enabled_by_command(&self, command: &Bytes) -> bool;
+
+    /// The row, and its value, that enables it in a copy of a state.
+    fn enabling_row(&self, state: &dyn StateRef) -> (Bytes, Bytes);
+}
 
 /// The revisions of a state machine. They never decrease.
 #[doc(hidden)]
@@ -306,7 +319,7 @@ impl<M: StateMachine + ?Sized> StateMachine for std::sync::Arc<M> {
         (**self).archive_revisions()
     }
 
-    fn join_check(&self) -> Option<JoinCheck> {
-        (**self).join_check()
+    fn authentication(&self) -> Option<&'static dyn Authentication> {
+        (**self).authentication()
     }
 }

@@ -48,6 +48,10 @@ pub enum ArchiveError {
         /// The first entry at which a difference is known.
         index: u64,
     },
+    /// What follows the target cannot be read, so a restore could open a protected store. See
+    /// [`Archive::allow_open`](super::Archive::allow_open).
+    #[error("the state has authentication disabled, and whether it was enabled later is unknown: {0}")]
+    AuthenticationUnknown(Box<ArchiveError>),
     /// The replay has failed on the local disk, or in the state machine.
     #[error("the log cannot be replayed: {}", .0.cause())]
     Replay(#[from] StoreError),
@@ -65,6 +69,7 @@ impl ArchiveError {
                 error: PlanError::Missing(_) | PlanError::NoBase(_) | PlanError::UnknownObject(_),
                 ..
             } => exit_code::DAMAGED,
+            Self::AuthenticationUnknown(error) => error.exit_code(),
             Self::Restore(error) => error.exit_code(),
             Self::Config(_) | Self::Bucket(_) | Self::Unavailable { .. } | Self::Replay(_) => exit_code::FAILED,
         }

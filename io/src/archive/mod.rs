@@ -32,8 +32,8 @@
 //! S3, directories and encryption need the Cargo feature `backup`.
 
 mod error;
-mod later;
 mod object;
+mod protection;
 mod replay;
 mod restore;
 mod scratch;
@@ -48,8 +48,6 @@ use quorate_core::archive::Catalog;
 pub use quorate_core::archive::{Gap, PlanError, Point, Target, TimelineId, Timestamp, Window};
 
 pub use self::error::ArchiveError;
-#[doc(hidden)]
-pub use self::later::Later;
 pub use self::replay::Replayed;
 pub use self::restore::{ArchiveBackup, ArchiveRestored};
 pub use self::verify::{Verified, VerifyScope};
@@ -67,6 +65,7 @@ pub struct Archive {
     disk: DynDisk,
     timeline: Option<TimelineId>,
     ignores_digests: bool,
+    allows_open: bool,
     progress: Arc<Mutex<Progress>>,
 }
 
@@ -125,6 +124,7 @@ impl Archive {
             disk,
             timeline: None,
             ignores_digests: false,
+            allows_open: false,
             progress: Arc::default(),
         }
     }
@@ -164,6 +164,13 @@ impl Archive {
     #[must_use]
     pub fn ignore_digests(self) -> Self {
         Self { ignores_digests: true, ..self }
+    }
+
+    /// Restores a state of the key-value store with authentication disabled, even if its cluster has enabled it later.
+    /// Without this, see [`ArchiveRestored::enabled_authentication`].
+    #[must_use]
+    pub fn allow_open(self) -> Self {
+        Self { allows_open: true, ..self }
     }
 
     /// The progress of an operation, for another task to display.

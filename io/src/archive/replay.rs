@@ -1,11 +1,9 @@
 //! Replays an archive up to a target.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures_util::TryStreamExt;
 use futures_util::future::BoxFuture;
 use quorate_core::archive::{Plan, PlanError, Point, Target, TimeSearch, TimelineId, Timestamp};
@@ -25,8 +23,6 @@ pub struct Replayed {
     pub(super) point: Point,
     pub(super) state: PinnedState,
     pub(super) scratch: ScratchStore,
-    /// The rows that its backup has instead of the state's, by their stored keys.
-    pub(super) replaced: BTreeMap<Bytes, Bytes>,
 }
 
 /// Where the target is, and what else the listing has shown.
@@ -120,7 +116,7 @@ impl Archive {
     pub(super) async fn replay_in(&self, scratch: ScratchStore, located: Located) -> Result<Replayed, ArchiveError> {
         scratch.load(located.timeline, located.plan.base.name).await?;
         let (point, state) = self.replay_log(&scratch, &located).await?;
-        Ok(Replayed { archive: self.clone(), located, point, state, scratch, replaced: BTreeMap::new() })
+        Ok(Replayed { archive: self.clone(), located, point, state, scratch })
     }
 
     async fn replay_log(

@@ -1,5 +1,6 @@
 //! Turns a replayed state into the start of a new cluster, whose revisions and fencing tokens exceed all earlier ones.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::{fmt, io};
 
@@ -27,6 +28,8 @@ pub struct ArchiveBackup {
     pub pieces: BoxStream<'static, io::Result<Bytes>>,
     /// See [`ArchiveRestored::unrecorded`].
     pub unrecorded: Option<io::Error>,
+    /// See [`ArchiveRestored::enabled_authentication`].
+    pub enabled_authentication: bool,
 }
 
 /// The result of [`Archive::restore`].
@@ -42,6 +45,9 @@ pub struct ArchiveRestored {
     /// Why the archive has no record of this restore, for example because the credentials cannot write. Until the new
     /// cluster has uploaded to the same archive, another restore could then repeat its revisions and fencing tokens.
     pub unrecorded: Option<io::Error>,
+    /// Whether the restore has enabled the key-value store's authentication, because the cluster did so after this
+    /// state. If the state has no root, the new cluster serves nobody until a node starts with root's password.
+    pub enabled_authentication: bool,
 }
 
 impl Archive {
@@ -66,77 +72,45 @@ impl Archive {
         machine: Arc<dyn StateMachine>,
         target: Target,
     ) -> BoxFuture<'a, Result<ArchiveRestored, ArchiveError>> {
-        Box::pin(self.restore_edited(config, machine, target, |replayed| std::future::ready(Ok(replayed))))
-    }
-
-    /// As [`restore`](Self::restore), but passes the replayed state through `edit` first.
-    ///
-    /// # Errors
-    /// Also those of `edit`.
-    #[doc(hidden)]
-    pub async fn restore_edited<E: From<ArchiveError>, F: Future<Output = Result<Replayed, E>>>(
-        &self,
-        config: &NodeConfig,
-        machine: Arc<dyn StateMachine>,
-        target: Target,
-        edit: impl FnOnce(Replayed) -> F,
-    ) -> Result<ArchiveRestored, E> {
-        let config = &config.clone().with_defaults().map_err(|error| ArchiveError::Restore(error.into()))?;
-        let located = self.locate(target).await?;
-        let fill = |dir, jobs: Jobs| {
-            async move {
-                let layout = machine.layout();
-                // The marker of the restore covers these files, and this worker removes them before the marker.
-                let scratch = ScratchStore::create(self, machine, dir, jobs.clone()).await?;
-                let replayed = edit(self.replay_in(scratch, located).await?).await.map_err(Failure)?;
-                let timeline = replayed.timeline();
-                let point = replayed.point();
-                let ArchiveBackup { pieces, unrecorded } = replayed.into_backup().await?;
-                let restored = restore_into(&self.disk, config, Some(layout), dir, &jobs, pieces).await?;
-                Ok::<_, Failure<E>>(ArchiveRestored { restored, timeline, point, unrecorded })
-            }
-        };
-        in_empty_dir(&self.disk, config, fill).await.map_err(|Failure(error)| error)
-    }
-}
-
-/// The caller's error type, which need not convert from a [`RestoreError`].
-struct Failure<E>(E);
-
-impl<E: From<ArchiveError>> From<ArchiveError> for Failure<E> {
-    fn from(error: ArchiveError) -> Self {
-        Self(error.into())
-    }
-}
-
-impl<E: From<ArchiveError>> From<RestoreError> for Failure<E> {
-    fn from(error: RestoreError) -> Self {
-        ArchiveError::Restore(error).into()
+        Box::pin(async move {
+            let config = &config.clone().with_defaults().map_err(RestoreError::from)?;
+            let located = self.locate(target).await?;
+            let fill = |dir, jobs: Jobs| {
+                async move {
+                    let layout = machine.layout();
+                    // The marker of the restore covers these files, and this worker removes them before the marker.
+                    let scratch = ScratchStore::create(self, machine, dir, jobs.clone()).await?;
+                    let replayed = self.replay_in(scratch, located).await?;
+                    let timeline = replayed.timeline();
+                    let point = replayed.point();
+                    let ArchiveBackup { pieces, unrecorded, enabled_authentication } = replayed.into_backup().await?;
+                    let restored = restore_into(&self.disk, config, Some(layout), dir, &jobs, pieces).await?;
+                    Ok(ArchiveRestored { restored, timeline, point, unrecorded, enabled_authentication })
+                }
+            };
+            in_empty_dir(&self.disk, config, fill).await
+        })
     }
 }
 
 impl Replayed {
-    /// Gives a row this value in the backup.
-    #[doc(hidden)]
-    pub fn replace_row(&mut self, row: &[u8], value: Bytes) {
-        self.replaced.insert(Bytes::copy_from_slice(&stored(row)), value);
-    }
-
     /// The state as a backup, for a restore on every member. Like [`Archive::restore`], this records in the archive
     /// that a new cluster starts. So use each such backup for only one cluster.
     ///
     /// # Errors
-    /// The temporary files cannot be read, or the archive cannot be listed.
+    /// The temporary files cannot be read, the archive cannot be listed, or
+    /// [`AuthenticationUnknown`](ArchiveError::AuthenticationUnknown).
     pub async fn into_backup(self) -> Result<ArchiveBackup, ArchiveError> {
-        let Self { archive, located, state: PinnedState { mut manifest, mut chunks, view }, scratch, replaced, .. } =
-            self;
+        let enabling_row = self.enabling_row().await?;
+        let enabled_authentication = enabling_row.is_some();
+        let Self { archive, located, state: PinnedState { mut manifest, mut chunks, view }, scratch, .. } = self;
         // Another restore may have finished during the replay.
         let records = archive.catalog_of(RestoreName::PREFIX).await?;
         let used = located.revision_max.max(records.revision_max());
         let restores = view.restores().max(located.restores_max.max(records.restores_max()).into());
         let skip = scratch.store.skip_revisions(&view, used, restores + 1)?;
-        let mut rows = replaced;
-        rows.extend(skip.rows.into_iter().map(|(key, row)| (Bytes::copy_from_slice(&stored(&key)), row)));
+        let rows = skip.rows.into_iter().chain(enabling_row);
+        let mut rows: BTreeMap<_, _> = rows.map(|(key, row)| (Bytes::copy_from_slice(&stored(&key)), row)).collect();
         // The new cluster counts its own restore.
         rows.insert(Bytes::from_static(&RESTORES), Bytes::copy_from_slice(&restores.to_le_bytes()));
         chunks.replace_rows(rows);
@@ -156,7 +130,7 @@ impl Replayed {
             lock(&archive.progress).written_bytes += piece.len() as u64;
             Ok(Some((piece, (read_ahead(parts), scratch, archive))))
         });
-        Ok(ArchiveBackup { pieces: pieces.boxed(), unrecorded })
+        Ok(ArchiveBackup { pieces: pieces.boxed(), unrecorded, enabled_authentication })
     }
 }
 

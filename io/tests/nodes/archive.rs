@@ -4,8 +4,10 @@ use std::assert_matches;
 use std::path::Path;
 use std::time::Duration;
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate::archive::{Archive, ArchiveError, Target, VerifyScope};
-use quorate::{BackupConfig, Bytes, Consistency, Context, Node, NodeConfig, StateMachine, StateMut};
+use quorate::{BackupConfig, Bytes, Consistency, Context, Node, NodeConfig, StateMachine, StateMut, StateRef};
+use quorate_core::Authentication;
 use tempfile::TempDir;
 
 use crate::common::{Pairs, addrs, config, run, until};
@@ -17,6 +19,37 @@ impl StateMachine for OtherResponses {
     fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
         Pairs.apply(context, command, state);
         "changed".into()
+    }
+}
+
+/// [`Pairs`] whose authentication is enabled once the key `auth` exists.
+struct WithUsers;
+
+impl StateMachine for WithUsers {
+    fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
+        Pairs.apply(context, command, state)
+    }
+
+    fn authentication(&self) -> Option<&'static dyn Authentication> {
+        Some(&WithUsers)
+    }
+}
+
+impl Authentication for WithUsers {
+    fn is_enabled(&self, state: &dyn StateRef) -> bool {
+        state.get(b"auth").is_some()
+    }
+
+    fn is_enabled_by_row(&self, row: &[u8], _: &Bytes) -> bool {
+        row == b"auth"
+    }
+
+    fn is_enabled_by_command(&self, command: &Bytes) -> bool {
+        command.starts_with(b"auth")
+    }
+
+    fn enabling_row(&self, _: &dyn StateRef) -> (Bytes, Bytes) {
+        ("auth".into(), "restored".into())
     }
 }
 
@@ -71,6 +104,56 @@ fn own_state_machine_is_restored_to_a_log_index_with_higher_fences() {
             token = next;
             node.stop().await.unwrap();
         }
+    });
+}
+
+#[test]
+fn a_restore_keeps_authentication_that_was_enabled_after_its_target() {
+    run(async {
+        for (later, allows_open, is_enabled) in [("auth", false, true), ("auth", true, false), ("key:", false, false)] {
+            let dir = TempDir::new().unwrap();
+            let node = start(&archiving(dir.path(), "original")).await;
+            let target = Target::Revision(node.write("key:1".into()).await.unwrap().log_id.index);
+            node.write(later.into()).await.unwrap();
+            node.stop().await.unwrap();
+
+            let mut archive = Archive::open(&url(dir.path())).unwrap();
+            if allows_open {
+                archive = archive.allow_open();
+            }
+            let config = config(0, &addrs(1), &dir.path().join("restored"));
+            assert_eq!(archive.restore(&config, WithUsers, target).await.unwrap().enabled_authentication, is_enabled);
+            let node = Node::start(config, WithUsers).await.unwrap();
+            let view = node.read(Consistency::Linearizable).await.unwrap();
+            assert_eq!(view.get("key:").unwrap().unwrap(), "1");
+            assert_eq!(view.get("auth").unwrap().is_some(), is_enabled, "{later} {allows_open}");
+            node.stop().await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_copy_beside_the_latest_timeline_does_not_hide_its_authentication() {
+    run(async {
+        let dir = TempDir::new().unwrap();
+        let node = start(&archiving(dir.path(), "original")).await;
+        let target = Target::Revision(node.write("key:0".into()).await.unwrap().log_id.index);
+        node.write("key:1".into()).await.unwrap();
+        node.stop().await.unwrap();
+
+        // Both clusters start from one backup, so neither timeline replaces the other.
+        let archive = Archive::open(&url(dir.path())).unwrap();
+        let replayed = archive.replay(Pairs, Target::Newest, &dir.path().join("scratch")).await.unwrap();
+        let backup: Vec<_> = replayed.into_backup().await.unwrap().pieces.try_collect().await.unwrap();
+        for (name, command) in [("production", "auth"), ("copy", "key:2")] {
+            let config = archiving(dir.path(), name);
+            quorate::restore(&config, stream::iter(backup.clone()).map(Ok)).await.unwrap();
+            let node = start(&config).await;
+            node.write(command.into()).await.unwrap();
+            node.stop().await.unwrap();
+        }
+        let config = config(0, &addrs(1), &dir.path().join("restored"));
+        assert!(archive.restore(&config, WithUsers, target).await.unwrap().enabled_authentication);
     });
 }
 

@@ -263,7 +263,7 @@ pub trait Subject: Clone + Send + Sync + 'static {
     /// Whether the run may enable authentication. Its nodes then get a peer token, without which they could not join.
     #[doc(hidden)]
     fn may_have_users(&self) -> bool {
-        self.machine().join_check().is_some()
+        self.machine().authentication().is_some()
     }
 
     /// Creates the client API of a node.

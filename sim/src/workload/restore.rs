@@ -230,7 +230,7 @@ impl StateMachine for Recorder {
         Kv.archive_revisions()
     }
 
-    fn join_check(&self) -> Option<quorate_core::JoinCheck> {
-        Kv.join_check()
+    fn authentication(&self) -> Option<&'static dyn quorate_core::Authentication> {
+        Kv.authentication()
     }
 }

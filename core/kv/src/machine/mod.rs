@@ -11,7 +11,7 @@ mod apply;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{Context, JoinCheck, Layout, RevisionSkip, Revisions, StateMachine, StateMut, StateRef};
+use quorate_core::{Authentication, Context, Layout, RevisionSkip, Revisions, StateMachine, StateMut, StateRef};
 
 use crate::command::legacy;
 use crate::lease::expiry;
@@ -67,8 +67,8 @@ impl StateMachine for Kv {
         Some(&Kv)
     }
 
-    fn join_check(&self) -> Option<JoinCheck> {
-        Some(|state| auth::AuthStatus::read(state).is_required)
+    fn authentication(&self) -> Option<&'static dyn Authentication> {
+        Some(&Kv)
     }
 
     fn next_deadline(&self, context: &Context, state: &dyn StateRef) -> Option<Duration> {
@@ -97,6 +97,24 @@ impl Revisions for Kv {
 
     fn skip_past(&self, state: &dyn StateRef, used: u64, restores: u64) -> RevisionSkip {
         state::skip_past(state, used, restores)
+    }
+}
+
+impl Authentication for Kv {
+    fn is_enabled(&self, state: &dyn StateRef) -> bool {
+        auth::AuthStatus::read(state).is_required
+    }
+
+    fn is_enabled_by_row(&self, row: &[u8], value: &Bytes) -> bool {
+        auth::AuthStatus::of_row(row, value).is_some_and(|status| status.is_required)
+    }
+
+    fn is_enabled_by_command(&self, command: &Bytes) -> bool {
+        auth::shows_auth_enabled(command)
+    }
+
+    fn enabling_row(&self, state: &dyn StateRef) -> (Bytes, Bytes) {
+        auth::AuthStatus::read(state).enabling_row()
     }
 }
 

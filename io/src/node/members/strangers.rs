@@ -109,8 +109,9 @@ impl MemberChanges {
 
     /// The read is linearizable, because a member that lags may not know that authentication was enabled.
     async fn state_requires_credential(&self) -> Result<bool, WriteError> {
-        let Some(requires_credential) = self.ctx.store.join_check() else { return Ok(false) };
+        let Some(authentication) = self.ctx.store.authentication() else { return Ok(false) };
         let view = self.reads.read(Consistency::Linearizable).await;
-        view.and_then(|view| view.query(requires_credential)).map_err(|error| WriteError::NotApplied(error.0))
+        let is_enabled = view.and_then(|view| view.query(|state| authentication.is_enabled(state)));
+        is_enabled.map_err(|error| WriteError::NotApplied(error.0))
     }
 }

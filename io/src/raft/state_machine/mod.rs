@@ -27,7 +27,7 @@ use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft_rt::OptionalSend;
 use quorate_core::snapshot::Manifest;
 use quorate_core::wire::CorruptValue;
-use quorate_core::{Digest, FEATURE_LEVEL, JoinCheck, LogId, StateMachine};
+use quorate_core::{Authentication, Digest, FEATURE_LEVEL, LogId, StateMachine};
 
 use super::log_store::LogStore;
 use super::types::{Types, log_id_from, log_id_to, raft, stored_membership_from, stored_membership_to};
@@ -204,9 +204,9 @@ impl StateMachineStore {
         self.inner.machine.version()
     }
 
-    /// See [`StateMachine::join_check`].
-    pub(crate) fn join_check(&self) -> Option<JoinCheck> {
-        self.inner.machine.join_check()
+    /// See [`StateMachine::authentication`].
+    pub(crate) fn authentication(&self) -> Option<&'static dyn Authentication> {
+        self.inner.machine.authentication()
     }
 
     /// The [`FEATURE_LEVEL`] that all members support.

@@ -82,6 +82,10 @@ impl From<ArchiveError> for AdminError {
             }
             ArchiveError::Object { .. } => "; a restore to an earlier revision, or from a later base, does not need it",
             ArchiveError::Diverged { .. } => "; use the version of quorate that the cluster ran, or --ignore-digests",
+            ArchiveError::AuthenticationUnknown(_) => {
+                ". To restore it all the same, add --allow-open, and start the nodes with --root-password-file if it \
+                 needs protection"
+            }
             _ => "",
         };
         Self::new(format!("{error}{advice}")).with_code(error.exit_code())

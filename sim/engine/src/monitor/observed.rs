@@ -80,8 +80,8 @@ impl StateMachine for VersionedMachine {
         self.machine.archive_revisions()
     }
 
-    fn join_check(&self) -> Option<quorate_core::JoinCheck> {
-        self.machine.join_check()
+    fn authentication(&self) -> Option<&'static dyn quorate_core::Authentication> {
+        self.machine.authentication()
     }
 }
 
@@ -120,8 +120,8 @@ impl StateMachine for CopiedMachine {
         self.machine.archive_revisions()
     }
 
-    fn join_check(&self) -> Option<quorate_core::JoinCheck> {
-        self.machine.join_check()
+    fn authentication(&self) -> Option<&'static dyn quorate_core::Authentication> {
+        self.machine.authentication()
     }
 }
 
@@ -245,8 +245,8 @@ impl StateMachine for ObservedMachine {
         self.machine.archive_revisions()
     }
 
-    fn join_check(&self) -> Option<quorate_core::JoinCheck> {
-        self.machine.join_check()
+    fn authentication(&self) -> Option<&'static dyn quorate_core::Authentication> {
+        self.machine.authentication()
     }
 }
 

@@ -91,8 +91,8 @@ impl StateMachine for JournalBesideStore {
         Kv.archive_revisions()
     }
 
-    fn join_check(&self) -> Option<quorate_core::JoinCheck> {
-        Kv.join_check()
+    fn authentication(&self) -> Option<&'static dyn quorate_core::Authentication> {
+        Kv.authentication()
     }
 }
 

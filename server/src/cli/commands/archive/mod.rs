@@ -1,7 +1,6 @@
 //! The commands for an archive of continuous backup. Each shares its name with a command for a backup file.
 
 mod list;
-mod protection;
 mod restore;
 mod verify;
 

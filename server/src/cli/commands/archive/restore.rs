@@ -2,15 +2,13 @@
 
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
-use std::sync::Arc;
 
 use futures_util::TryStreamExt;
-use quorate::archive::{Archive, ArchiveBackup, ArchiveRestored, Point, Replayed, TimelineId};
+use quorate::archive::{Archive, ArchiveBackup, ArchiveRestored, Point, TimelineId};
 use quorate_kv::Kv;
 use serde_json::Value;
 
 use super::point_json;
-use super::protection::keep_protected;
 use crate::cli::commands::atomic_file::AtomicFile;
 use crate::cli::commands::backup::{BackupKeyCounter, stdout_text};
 use crate::cli::commands::restore::only_member;
@@ -29,7 +27,10 @@ impl RestoreArchive {
     /// Returns the text to print.
     pub(crate) async fn run(&self) -> CmdResult<String> {
         let options = &self.config.restore;
-        let archive = options.archive.open(&self.url)?;
+        let mut archive = options.archive.open(&self.url)?;
+        if options.allow_open {
+            archive = archive.allow_open();
+        }
         match &options.to_file {
             Some(file) => Ok(stdout_text(&self.write_file(&archive, file).await?, options.output.format, file)),
             None => Ok(self.create_directory(&archive).await?.render(options.output.format)),
@@ -39,9 +40,9 @@ impl RestoreArchive {
     async fn create_directory(&self, archive: &Archive) -> CmdResult<Report> {
         let config = self.config.node_config(&[]);
         let target = self.config.restore.target.target();
-        let restoring = archive.restore_edited(&config, Arc::new(Kv), target, |replayed| self.protect(replayed));
-        let ArchiveRestored { restored, timeline, point, unrecorded, .. } = with_progress(archive, restoring).await?;
-        warn_if_unrecorded(unrecorded);
+        let ArchiveRestored { restored, timeline, point, unrecorded, enabled_authentication, .. } =
+            with_progress(archive, archive.restore(&config, Kv, target)).await?;
+        warn(unrecorded, enabled_authentication);
         let quorate::Storage::Dir(dir) = &config.storage else { unreachable!("a restore needs a directory") };
         let mut json = source_json(timeline, point);
         json["data_dir"] = dir.to_string_lossy().into();
@@ -79,17 +80,16 @@ impl RestoreArchive {
         let failed = |error: io::Error| AdminError::new(format!("{}: {error}", path.display()));
         let writing = async {
             let replayed = archive.replay(Kv, self.config.restore.target.target(), scratch.path()).await?;
-            let replayed = self.protect(replayed).await?;
             let timeline = replayed.timeline();
             let point = replayed.point();
-            let ArchiveBackup { mut pieces, unrecorded, .. } = replayed.into_backup().await?;
+            let ArchiveBackup { mut pieces, unrecorded, enabled_authentication, .. } = replayed.into_backup().await?;
             let mut count = BackupKeyCounter::default();
             while let Some(piece) = pieces.try_next().await.map_err(failed)? {
                 count.push(&piece).map_err(io::Error::other).map_err(failed)?;
                 out.write_all(&piece).map_err(failed)?;
             }
             out.flush().map_err(failed)?;
-            warn_if_unrecorded(unrecorded);
+            warn(unrecorded, enabled_authentication);
             let mut json = source_json(timeline, point);
             json["file"] = path.to_string_lossy().into();
             json["keys"] = count.contents.keys.into();
@@ -99,15 +99,6 @@ impl RestoreArchive {
         };
         with_progress(archive, writing).await
     }
-
-    async fn protect(&self, mut replayed: Replayed) -> CmdResult<Replayed> {
-        if !self.config.restore.allow_open
-            && let Some(warning) = keep_protected(&mut replayed).await?
-        {
-            eprint_line(&format!("warning: {warning}"));
-        }
-        Ok(replayed)
-    }
 }
 
 fn source_json(timeline: TimelineId, point: Point) -> Value {
@@ -116,8 +107,14 @@ fn source_json(timeline: TimelineId, point: Point) -> Value {
     json
 }
 
-fn warn_if_unrecorded(error: Option<io::Error>) {
-    if let Some(error) = error {
+fn warn(unrecorded: Option<io::Error>, enabled_authentication: bool) {
+    if enabled_authentication {
+        eprint_line(
+            "warning: this state is from before authentication was enabled. It is enabled all the same, unless you \
+             restore with --allow-open. If the state has no root, start the nodes with --root-password-file",
+        );
+    }
+    if let Some(error) = unrecorded {
         eprint_line(&format!(
             "warning: the archive has no record of this restore: {error}. Start the new cluster with the same \
              --backup-to before you restore again, or revisions and fencing tokens may repeat"

@@ -52,8 +52,8 @@ impl StateMachine for CountingKv {
         self.kv.archive_revisions()
     }
 
-    fn join_check(&self) -> Option<quorate_core::JoinCheck> {
-        self.kv.join_check()
+    fn authentication(&self) -> Option<&'static dyn quorate_core::Authentication> {
+        self.kv.authentication()
     }
 }
 
