@@ -3,7 +3,7 @@
 
 use prost::Message;
 
-use crate::bootstrap::{RecordFileError, check_version, decode_file, encode_file};
+use crate::bootstrap::{RecordFileError, decode_file, encode_file};
 use crate::proto::LogIdProto;
 use crate::types::{ClusterId, LogId, NodeId};
 
@@ -47,8 +47,7 @@ impl Admission {
     /// # Errors
     /// The file is corrupt, or was written by a newer version.
     pub fn from_file(bytes: &[u8]) -> Result<Self, RecordFileError> {
-        let proto: AdmissionProto = decode_file(bytes)?;
-        check_version(proto.version, VERSION)?;
+        let proto: AdmissionProto = decode_file(bytes, VERSION)?;
         let at = proto.at.map(LogId::from).unwrap_or_default();
         Ok(Self { cluster: ClusterId(proto.cluster), node: NodeId(proto.node), at })
     }

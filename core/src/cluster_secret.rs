@@ -16,7 +16,7 @@ use std::fmt;
 
 use prost::Message;
 
-use crate::bootstrap::{RecordFileError, check_version, decode_file, encode_file};
+use crate::bootstrap::{RecordFileError, decode_file, encode_file};
 use crate::types::ClusterId;
 
 /// The file's name in the data directory.
@@ -104,9 +104,7 @@ impl SecretRecord {
     /// # Errors
     /// The file is corrupt, or was written by a newer version.
     pub fn from_file(bytes: &[u8]) -> Result<Self, RecordFileError> {
-        let record: Self = decode_file(bytes)?;
-        check_version(record.version, VERSION)?;
-        Ok(record)
+        decode_file(bytes, VERSION)
     }
 }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::InitialCluster;
-use super::record::{RecordFileError, check_version, decode_file, encode_file};
+use super::record::{RecordFileError, decode_file, encode_file};
 
 /// The name of the file with a [`RestoredCopy`] in the data directory.
 pub const RESTORED_FILE_NAME: &str = "restored";
@@ -98,7 +98,6 @@ impl RestoredCopy {
     /// # Errors
     /// The file is corrupt, or was written by a newer version.
     pub fn from_file(bytes: &[u8]) -> Result<Self, RecordFileError> {
-        let record: Self = decode_file(bytes)?;
-        check_version(record.version, VERSION).map(|()| record)
+        decode_file(bytes, VERSION)
     }
 }

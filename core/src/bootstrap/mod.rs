@@ -78,7 +78,7 @@ pub use copy::{CopyAnnouncement, DataCopy, RESTORED_FILE_NAME, RestoredCopy};
 pub use decide::{Bootstrap, Decision};
 pub use force::{Forcing, forcing};
 pub use record::{Ballot, BootstrapRecord, PROMISE_FILE_NAME, Promise, RecordFileError};
-pub(crate) use record::{check_version, decode_file, encode_file};
+pub(crate) use record::{decode_file, encode_file};
 
 #[doc(hidden)]
 #[deprecated]

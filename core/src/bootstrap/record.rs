@@ -187,9 +187,7 @@ impl BootstrapRecord {
     /// # Errors
     /// The file is corrupt, or was written by a newer version.
     pub fn from_file(bytes: &[u8]) -> Result<Self, RecordFileError> {
-        let record: Self = decode_file(bytes)?;
-        check_version(record.version, VERSION)?;
-        Ok(record)
+        decode_file(bytes, VERSION)
     }
 }
 
@@ -214,9 +212,7 @@ impl Promise {
     /// # Errors
     /// The file is corrupt, or was written by a newer version.
     pub fn from_file(bytes: &[u8]) -> Result<Self, RecordFileError> {
-        let promise: Self = decode_file(bytes)?;
-        check_version(promise.version, VERSION)?;
-        Ok(promise)
+        decode_file(bytes, VERSION)
     }
 }
 
@@ -228,17 +224,22 @@ pub(crate) fn encode_file(record: &impl Message) -> Vec<u8> {
     out
 }
 
-pub(crate) fn decode_file<M: Message + Default>(bytes: &[u8]) -> Result<M, RecordFileError> {
+/// The first field of every record.
+#[derive(Message)]
+struct FormatVersion {
+    #[prost(uint32, tag = "1")]
+    version: u32,
+}
+
+/// The inverse of [`encode_file`], for a record whose format is at version `ours`.
+pub(crate) fn decode_file<M: Message + Default>(bytes: &[u8], ours: u32) -> Result<M, RecordFileError> {
     let (crc, content) = bytes.split_first_chunk::<4>().ok_or_else(|| RecordFileError::corrupt("too short"))?;
     if u32::from_le_bytes(*crc) != crc32c::crc32c(content) {
         return Err(RecordFileError::corrupt("checksum mismatch"));
     }
-    M::decode(content).map_err(RecordFileError::corrupt)
-}
-
-pub(crate) fn check_version(version: u32, ours: u32) -> Result<(), RecordFileError> {
+    let FormatVersion { version } = FormatVersion::decode(content).map_err(RecordFileError::corrupt)?;
     match version.cmp(&ours) {
-        Ordering::Equal => Ok(()),
+        Ordering::Equal => M::decode(content).map_err(RecordFileError::corrupt),
         Ordering::Greater => Err(RecordFileError { what: newer_format(version, ours), is_newer: true }),
         Ordering::Less => Err(RecordFileError::corrupt(format_args!("invalid format version {version}"))),
     }
