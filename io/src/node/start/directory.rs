@@ -21,6 +21,7 @@ use crate::raft::state_machine::StateMachineStore;
 use crate::request::local_writes::LocalWrites;
 use crate::reserve::{self, Reserve};
 use crate::store::StoreDirectory;
+use crate::sync::lock;
 
 /// The name of the file that marks an incomplete restore.
 pub(crate) const RESTORE_MARKER: &str = "restoring";
@@ -53,7 +54,34 @@ pub(crate) struct Recovery<'a> {
     pub(crate) readers: Jobs,
 }
 
+impl<'a> Recovery<'a> {
+    /// Locks the directory, and reads its records. The lock and the workers go into `handles`, also after an error.
+    pub(crate) async fn begin(
+        platform: &'a DynPlatform,
+        config: &'a NodeConfig,
+        dir: &'a Path,
+        machine: Arc<dyn StateMachine>,
+        handles: &mut DirHandles,
+    ) -> Result<(Self, Reserve), StartError> {
+        let jobs = Jobs::start(platform.disk(), "store");
+        handles.jobs.push(jobs.clone());
+        let locked = lock_dir(&jobs, dir).await?;
+        *lock(&handles.lock) = Some(locked);
+        let names = run_io(&jobs, dir, |disk, dir| disk.list(dir)).await?;
+        if names.iter().any(|name| name == RESTORE_MARKER) {
+            return Err(StartError::HalfRestored(dir.to_owned()));
+        }
+        let reserve = open_reserve(&jobs, dir, config).await?;
+        let records = ClusterRecords::read(&jobs, dir, &names, &reserve).await?;
+        let store_dir = store_directory(&jobs, dir, &reserve, config);
+        let readers = Jobs::start(platform.disk(), "log reads");
+        handles.jobs.push(readers.clone());
+        Ok((Self { platform, config, dir, store_dir, machine, records, readers }, reserve))
+    }
+}
+
 /// The lock and the workers of a data directory. The directory is in use until all of them have ended.
+#[derive(Default)]
 pub(crate) struct DirHandles {
     pub(crate) lock: DirLock,
     pub(crate) jobs: Vec<Jobs>,

@@ -54,7 +54,7 @@ struct StartupResources {
 
 impl StartupResources {
     fn new() -> Self {
-        Self { handles: DirHandles { lock: Arc::default(), jobs: Vec::new() }, data: None, node: None }
+        Self { handles: DirHandles::default(), data: None, node: None }
     }
 
     async fn release(&mut self) {

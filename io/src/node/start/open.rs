@@ -3,18 +3,15 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_core::disk::Disk;
 use quorate_core::log::recovery::CorruptionKind;
 use quorate_core::process::Process;
 use quorate_core::{LogId, StateMachine};
 
-use super::directory::{
-    DirHandles, OpenedStorage, RESTORE_MARKER, Recovery, fresh_identity, lock_dir, open_reserve, store_directory,
-};
+use super::directory::{DirHandles, OpenedStorage, Recovery, fresh_identity};
 use super::force;
 use crate::disk::jobs::Jobs;
 use crate::node::cluster::admission::ClusterRecords;
-use crate::node::context::{DataDir, run_io};
+use crate::node::context::DataDir;
 use crate::node::{NodeConfig, StartError};
 use crate::platform::{DynPlatform, OrderedWatch, Watch};
 use crate::raft::log_store::{self, LogDir, LogStore, OpenError, OpenedLog};
@@ -23,7 +20,6 @@ use crate::request::local_writes::LocalWrites;
 use crate::reserve::Reserve;
 use crate::store::open::StoreCondition;
 use crate::store::{self, StoreError};
-use crate::sync::lock;
 
 /// The limit on rebuilds per start: a disk that corrupts the store every time is unreliable.
 const REBUILDS_MAX: u32 = 3;
@@ -36,22 +32,8 @@ pub(crate) async fn open_dir(
     run: u64,
     handles: &mut DirHandles,
 ) -> Result<OpenedStorage, StartError> {
-    let disk = platform.disk();
-    let jobs = Jobs::start(disk, "store");
-    handles.jobs.push(jobs.clone());
-    let locked = lock_dir(&jobs, dir).await?;
-    *lock(&handles.lock) = Some(locked);
-    let names = run_io(&jobs, dir, |disk, dir| disk.list(dir)).await?;
-    if names.iter().any(|name| name == RESTORE_MARKER) {
-        return Err(StartError::HalfRestored(dir.to_owned()));
-    }
-    let reserve = open_reserve(&jobs, dir, config).await?;
-    let records = ClusterRecords::read(&jobs, dir, &names, &reserve).await?;
-    force::check(config, dir, &records)?;
-    let store_dir = store_directory(&jobs, dir, &reserve, config);
-    let readers = Jobs::start(disk, "log reads");
-    handles.jobs.push(readers.clone());
-    let recovery = Recovery { platform, config, dir, store_dir, machine, records, readers };
+    let (recovery, reserve) = Recovery::begin(platform, config, dir, machine, handles).await?;
+    force::check(config, dir, &recovery.records)?;
     let store_dir = &recovery.store_dir;
     let mut rebuilt = 0;
     let mut rechecked = false;
@@ -92,7 +74,7 @@ pub(crate) async fn open_dir(
         process: Process { boot_epoch: log.boot_epoch, run, term: log.term, last: log.last },
         has_history: log.has_history,
         records: recovery.records,
-        dir: DataDir { jobs: Some(jobs), reserve: Some(reserve), lock: handles.lock.clone() },
+        dir: DataDir { jobs: Some(recovery.store_dir.jobs), reserve: Some(reserve), lock: handles.lock.clone() },
     })
 }
 
