@@ -256,7 +256,8 @@ pub(crate) async fn restore_into(
     let reserve = open_reserve(jobs, dir, config).await?;
     let fresh = fresh_identity();
     let record =
-        BootstrapRecord::single_node(&config.initial_cluster.token, &config.name, fresh.node_id, &config.peer_addrs);
+        BootstrapRecord::single_node(&config.initial_cluster.token, &config.name, fresh.node_id, &config.peer_addrs)
+            .with_versions(0, config.feature_level);
     let store_dir = store_directory(jobs, dir, &reserve, config);
     let bytes = record.to_file();
     let job_reserve = reserve.clone();

@@ -93,12 +93,8 @@ impl MemberChanges {
 
     /// The addresses of the listed nodes without which this node has formed its cluster.
     fn absent_initial_members(&self) -> Vec<String> {
-        // In a cluster that an older binary has formed, such a node may have joined and been removed long ago. The
-        // record of a restore has one member, and no level.
-        let is_new = |initial: &Membership| match initial.feature_level() {
-            0 => initial.members.len() == 1,
-            level => level >= SECRET_LEVEL,
-        };
+        // In a cluster that an older binary has formed, such a node may have joined and been removed long ago.
+        let is_new = |initial: &Membership| initial.feature_level() >= SECRET_LEVEL;
         let Some(Membership { members: present, .. }) = self.initial_members().filter(is_new) else {
             return Vec::new();
         };
