@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -102,12 +103,26 @@ impl ClusterFormation {
         if from.cluster_id == ClusterId::NONE { self.announce(Vec::new()) } else { self.own_announcement() }
     }
 
-    /// A member that was added without an initial cluster token takes that of a peer, so that it can check joiners.
-    pub(crate) fn learn_token(&self, of_member: String) {
+    /// Takes the cluster's token from a member's announcement, so that a member that has joined can check joiners. An
+    /// initial member has the token in its record. Any other may only have it from its flags, or lack it.
+    pub(crate) fn learn_token(&self, token: String, is_of_initial_member: bool) {
         let mut announcement = lock(&self.announcement);
-        if announcement.record.is_none() && announcement.token == DEFAULT_TOKEN && !of_member.is_empty() {
-            announcement.token = of_member;
+        if announcement.record.is_some() || token.is_empty() {
+            return;
         }
+        if is_of_initial_member {
+            announcement.token = token;
+            self.is_token_confirmed.store(true, Ordering::Relaxed);
+        } else if announcement.token == DEFAULT_TOKEN && !self.is_token_confirmed.load(Ordering::Relaxed) {
+            announcement.token = token;
+        }
+    }
+
+    /// The cluster's token; `None` if this member was added without one, and no peer has announced it yet.
+    pub(crate) fn known_token(&self) -> Option<String> {
+        let announcement = lock(&self.announcement);
+        let is_confirmed = announcement.record.is_some() || self.is_token_confirmed.load(Ordering::Relaxed);
+        (is_confirmed || announcement.token != DEFAULT_TOKEN).then(|| announcement.token.clone())
     }
 
     /// This node's encoded announcement, the payload of pings and their responses.

@@ -20,6 +20,8 @@ use rejoin::RejoinState;
 pub(crate) struct ClusterFormation {
     /// What this node tells peers about itself in pings.
     pub(crate) announcement: Mutex<Announcement>,
+    /// Whether the token in the announcement is from an initial member. It changes under the announcement's lock.
+    is_token_confirmed: AtomicBool,
     /// Evidence that this node is a member that has lost its data.
     rejoin: Mutex<RejoinState>,
     /// Whether the node is uninitialized, is not bootstrapping, and has not been admitted yet.
@@ -45,6 +47,7 @@ impl ClusterFormation {
         Self {
             announcement: Mutex::new(announcement),
             rejoin: Mutex::default(),
+            is_token_confirmed: AtomicBool::new(false),
             awaits_admission: AtomicBool::new(false),
             is_in_wrong_cluster: AtomicBool::new(false),
             ctx: ctx.clone(),

@@ -21,7 +21,6 @@ use crate::node::leadership::ChangeOrigin;
 use crate::node::tracker::{PING_TIMEOUT, PeerState};
 use crate::platform::{AsyncRuntime, Instant, Moment, Runtime};
 use crate::raft::consensus::{AttemptResult, ConfChangeResult};
-use crate::sync::lock;
 use crate::transport::{CallError, PeerTarget};
 use crate::tuning::node::MEMBER_CHANGES;
 
@@ -186,15 +185,7 @@ impl MemberChanges {
 
     /// Rejects a node that was not started with this cluster's initial cluster token.
     fn check_token(&self, announcement: &Announcement) -> ChangeResult<()> {
-        let (own, is_initial_member) = {
-            let announcement = lock(&self.cluster.announcement);
-            (announcement.token.clone(), announcement.record.is_some())
-        };
-        // A member that was added without a token knows its cluster's token only once a peer has announced it.
-        let knows = is_initial_member || own != DEFAULT_TOKEN;
-        if announcement.token == own || !knows {
-            return Ok(());
-        }
+        let Some(own) = self.cluster.known_token().filter(|own| *own != announcement.token) else { return Ok(()) };
         let text = format!(
             "{:?} was started with the initial cluster token {:?}, and this cluster has {own:?}: start it with the \
              same, if it is to be a member",

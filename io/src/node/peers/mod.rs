@@ -160,7 +160,7 @@ impl PeerProber {
             peer.disk_full = announcement.disk_full;
             peer.leader_unreachable = announcement.misses_leader;
             peer.api_addrs = announcement.api_addrs;
-            token = Some(announcement.token);
+            token = Some((announcement.token, announcement.record.is_some()));
             let of_leader = LeaderAnnouncement::decode(bytes.clone()).unwrap_or_default();
             peer.too_slow = of_leader.too_slow.into_iter().map(NodeId).collect();
             let of_member = MemberAnnouncement::decode(bytes.clone()).unwrap_or_default();
@@ -179,8 +179,8 @@ impl PeerProber {
         // Every write takes this lock, and logging may block.
         drop(peers);
         event.log();
-        if let Some(token) = token {
-            self.cluster.learn_token(token);
+        if let Some((token, is_of_initial_member)) = token {
+            self.cluster.learn_token(token, is_of_initial_member);
         }
         if has_diverged {
             tracing::error!(

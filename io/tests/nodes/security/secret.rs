@@ -175,3 +175,22 @@ fn a_node_without_the_cluster_token_joins_only_if_it_is_added() {
         stop(nodes).await;
     });
 }
+
+#[test]
+fn a_member_with_a_stray_cluster_token_does_not_change_who_can_join() {
+    run(async {
+        let addrs = addrs(2);
+        let first = NodeConfig::in_memory("n1").bootstrap([("n1", &addrs[0])]);
+        let dir = tempfile::TempDir::new().unwrap();
+        let mut second = NodeConfig::durable("n2", dir.path()).listen(&addrs[1]).join([&addrs[0]]);
+        let mut nodes = cluster([first.clone()]).await;
+        nodes.extend(cluster([second.clone()]).await);
+        nodes.pop().unwrap().stop().await.unwrap();
+        "staging".clone_into(&mut second.initial_cluster.token);
+        nodes.extend(cluster([second]).await);
+
+        nodes[0].transfer_leadership(Some("n2")).await.unwrap();
+        nodes.extend(cluster([joiner("n3", &first, &addrs[0])]).await);
+        stop(nodes).await;
+    });
+}
