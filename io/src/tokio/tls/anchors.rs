@@ -131,9 +131,28 @@ impl Anchors {
                 return Err("is another issue of the same certificate: add this one to the file".to_owned());
             }
             check_ca(&issuer)?;
+            self.check_parents(&issuer, check_ca)?;
             check_issuer(&issuer, path.intermediate_certificates().count(), chain)
         };
         check_anchor().map_err(|why| self.blame(anchor, &why))
+    }
+
+    /// Checks the CAs of the bundle above `ca`, by their names. The error continues a sentence about `ca`.
+    fn check_parents(&self, ca: &X509Certificate<'_>, check_ca: CaCheck<'_>) -> Result<(), String> {
+        let mut child = ca.clone();
+        // Cross-signed CAs form a cycle.
+        for _ in 0..self.anchors.len() {
+            if child.issuer() == child.subject() {
+                break;
+            }
+            let bundle = self.anchors.iter().filter_map(|anchor| profile::parse(&anchor.der).ok());
+            let parents = bundle.filter(|parent| parent.subject() == child.issuer());
+            // A reissued CA replaces its revoked certificate.
+            let Some(parent) = parents.min_by_key(|parent| check_ca(parent).is_err()) else { break };
+            check_ca(&parent).map_err(|why| format!("is below the CA {}, which {why}", parent.subject()))?;
+            child = parent;
+        }
+        Ok(())
     }
 
     /// Explains a signature that has failed because of its issuer's key. Only names are compared here.

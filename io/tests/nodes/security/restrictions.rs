@@ -72,7 +72,10 @@ fn revocation_applies_to_a_trusted_intermediate_ca_but_not_to_a_namesake_of_its_
     let other_root = with_serial("other-root", None);
     let revoked = with_serial("revoked", Some(&root));
     let good = with_serial("good", Some(&other_root));
-    let trusted = bundle(&dir.path().join("trusted"), &[&root.path, &revoked.path, &good.path]);
+    let below_revoked = Ca::with(dir.path(), "below-revoked", Some(&revoked), |_| {});
+    let below_good = Ca::with(dir.path(), "below-good", Some(&good), |_| {});
+    let cas = [&root.path, &revoked.path, &good.path, &below_revoked.path, &below_good.path];
+    let trusted = bundle(&dir.path().join("trusted"), &cas.map(|path| path.as_path()));
     let crl = dir.path().join("crl");
     fs::write(&crl, root.revocation_list(&[&revoked.path]).der()).unwrap();
     let listener = ServerTls::load(&root.node("n1").trust(trusted).revoke(crl), ClientCerts::Required, &[]).unwrap();
@@ -80,6 +83,8 @@ fn revocation_applies_to_a_trusted_intermediate_ca_but_not_to_a_namesake_of_its_
         fails_with(verdict(&listener, &root, &revoked.client("a")).await, &["CN=revoked", "is revoked"]);
         assert_eq!(verdict(&listener, &root, &root.client("b")).await, Ok(()));
         assert_eq!(verdict(&listener, &root, &good.client("c")).await, Ok(()));
+        fails_with(verdict(&listener, &root, &below_revoked.client("d")).await, &["CN=revoked", "is revoked"]);
+        assert_eq!(verdict(&listener, &root, &below_good.client("e")).await, Ok(()));
     });
 }
 
