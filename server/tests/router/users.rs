@@ -214,6 +214,31 @@ async fn idempotency_keys_are_scoped_per_user() {
 }
 
 #[tokio::test]
+async fn a_retry_is_replayed_although_authentication_was_switched() {
+    let server = Server::with_users().await;
+    let is_replayed = async |user: Option<&str>, key: &str, body: &'static str| {
+        let authorization = user.map(|name| basic(name, "secret"));
+        let mut headers = vec![("idempotency-key", key)];
+        headers.extend(authorization.as_deref().map(|value| ("authorization", value)));
+        server.send_with("PUT", "/kv/k", &headers, body).await.ok().header("idempotency-replayed").is_some()
+    };
+    assert!(!is_replayed(Some("ann"), "while enabled", "1").await);
+
+    server.send_as(&basic("root", "secret"), "PUT", "/auth", r#"{"enabled": false}"#).await.ok();
+    assert!(is_replayed(Some("ann"), "while enabled", "1").await);
+    assert!(!is_replayed(Some("bob"), "while enabled", "1").await, "the key is ann's");
+    assert!(!is_replayed(None, "while disabled", "2").await);
+    let try_lock = r#"{"wait": 0}"#;
+    server.send_with("POST", "/locks/k", &[("idempotency-key", "lock")], try_lock).await.ok();
+
+    server.put("/auth", r#"{"enabled": true}"#).await.ok();
+    let headers = [("authorization", &*basic("ann", "secret")), ("idempotency-key", "lock")];
+    server.send_with("POST", "/locks/k", &headers, try_lock).await.ok();
+    assert!(is_replayed(Some("ann"), "while disabled", "2").await);
+    assert!(!is_replayed(Some("root"), "while disabled", "3").await, "this is another request");
+}
+
+#[tokio::test]
 async fn permissions_are_shown_as_they_were_given() {
     let server = Server::start().await;
     server.post("/auth/roles", r#"{"name": "a/b"}"#).await;

@@ -112,6 +112,12 @@ impl IdempotentCommand {
         records::read_record(state, key).is_some()
     }
 
+    /// Whether the store may have a record of an attempt with this [key](Self::key) and
+    /// [fingerprint](Self::fingerprint).
+    pub fn has_attempt(state: &(impl StateRef + ?Sized), key: &[u8], fingerprint: &[u8]) -> bool {
+        records::read_record(state, key).is_some_and(|record| record.fingerprint == fingerprint)
+    }
+
     /// Calls `execute` with the write, unless its key has a record. A new record counts against the share of `user`.
     pub(crate) fn apply(
         self,

@@ -1,13 +1,14 @@
-//! Idempotency keys, which make retries of a write safe. See [`quorate_kv::IdempotentCommand`].
+//! Idempotency keys, which make retries of a write safe. See [`IdempotentCommand`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorate::{Bytes, Reason};
+use quorate::{Bytes, Consistency, Reason};
 use quorate_kv::auth::Caller;
-use quorate_kv::{CachedResponse, IdempotentResponse, KvOutcome, KvResponse};
+use quorate_kv::{CachedResponse, IdempotentCommand, IdempotentResponse, KvOutcome, KvResponse};
 use sha2::{Digest, Sha256};
 
+use super::Service;
 use super::error::{Error, IdempotencyError, Result};
 
 /// Hashes are truncated to this length.
@@ -41,15 +42,10 @@ impl Idempotency {
         Self(Some(Arc::new(IdempotencyKey { is_random: true, ..IdempotencyKey::new(key, hash([method.as_bytes()])) })))
     }
 
-    /// An id that all retries of the request share, and no other request has.
-    pub(super) fn request_id(&self, caller: &Caller) -> Option<u64> {
+    /// An id that all retries of the request share, and no other request has, from [`Service::idempotency_record_key`].
+    pub(super) fn request_id(&self, record_key: Option<Bytes>) -> Option<u64> {
         let inner = self.0.as_ref()?;
-        hash([&inner.key_of(caller)[..], &inner.fingerprint]).first_chunk().copied().map(u64::from_be_bytes)
-    }
-
-    /// The key of the request's idempotency record.
-    pub(super) fn key(&self, caller: &Caller) -> Option<Bytes> {
-        self.0.as_ref().map(|inner| inner.key_of(caller))
+        hash([&record_key?[..], &inner.fingerprint]).first_chunk().copied().map(u64::from_be_bytes)
     }
 
     pub(crate) fn has_key(&self) -> bool {
@@ -66,12 +62,10 @@ impl Idempotency {
         self.0.as_ref().is_some_and(|inner| inner.is_cache_full.load(Ordering::Relaxed))
     }
 
-    /// Wraps an encoded command for proposal.
-    pub(super) fn wrap(&self, write: Bytes, choice: i64, caller: &Caller) -> Bytes {
-        let Some(inner) = &self.0 else { return write };
-        let key = inner.key_of(caller);
-        let fingerprint = inner.fingerprint_of(caller);
-        quorate_kv::IdempotentCommand { key, fingerprint, choice, write }.into_command()
+    /// Wraps an encoded command for proposal, with the result of [`Service::idempotency_record_key`].
+    pub(super) fn wrap(&self, write: Bytes, choice: i64, record_key: Option<Bytes>, caller: &Caller) -> Bytes {
+        let (Some(inner), Some(key)) = (&self.0, record_key) else { return write };
+        IdempotentCommand { key, fingerprint: inner.fingerprint_of(caller), choice, write }.into_command()
     }
 
     /// Extracts the response and the choice of the first attempt from the state machine's response.
@@ -97,6 +91,26 @@ impl Idempotency {
     }
 }
 
+impl Service {
+    /// The key of the request's idempotency record. If authentication was enabled or disabled since the first attempt,
+    /// that attempt has its record in another scope than the caller's.
+    pub(super) async fn idempotency_record_key(&self, idempotency: &Idempotency) -> Result<Option<Bytes>> {
+        let Some(inner) = &idempotency.0 else { return Ok(None) };
+        let key = inner.key_of(self.caller());
+        let former_user = self.context.unverified_user();
+        if inner.is_random || former_user == self.caller().name() {
+            return Ok(Some(key));
+        }
+        // This node has applied the switch, and so the attempts before it.
+        let former_key = scoped(&inner.key, former_user);
+        let view = Box::pin(self.node.read(Consistency::Stale)).await?;
+        if view.query(|state| IdempotentCommand::has_attempt(state, &former_key, &inner.fingerprint))? {
+            return Ok(Some(former_key));
+        }
+        Ok(Some(key))
+    }
+}
+
 impl IdempotencyKey {
     fn new(key: &[u8], fingerprint: Bytes) -> Self {
         Self {
@@ -111,17 +125,17 @@ impl IdempotencyKey {
     /// A key that a client has chosen is scoped to its user. A random key is not, so that a retry finds its record
     /// although authentication was enabled or disabled meanwhile.
     fn key_of(&self, caller: &Caller) -> Bytes {
-        if self.is_random { self.key.clone() } else { scoped(&self.key, caller) }
+        if self.is_random { self.key.clone() } else { scoped(&self.key, caller.name()) }
     }
 
     /// No user may get the cached response of another.
     fn fingerprint_of(&self, caller: &Caller) -> Bytes {
-        if self.is_random { scoped(&self.fingerprint, caller) } else { self.fingerprint.clone() }
+        if self.is_random { scoped(&self.fingerprint, caller.name()) } else { self.fingerprint.clone() }
     }
 }
 
-fn scoped(id: &Bytes, caller: &Caller) -> Bytes {
-    caller.name().map_or_else(|| id.clone(), |user| hash([id, user.as_bytes()]))
+fn scoped(id: &Bytes, user: Option<&str>) -> Bytes {
+    user.map_or_else(|| id.clone(), |user| hash([id, user.as_bytes()]))
 }
 
 fn hash<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Bytes {

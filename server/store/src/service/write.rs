@@ -51,7 +51,8 @@ impl Service {
             KvCommand::LeaseGrant { id, .. } => *id,
             _ => 0,
         };
-        let written = self.write(idempotency.wrap(bytes, lease, self.caller())).await?;
+        let record_key = self.idempotency_record_key(idempotency).await?;
+        let written = self.write(idempotency.wrap(bytes, lease, record_key, self.caller())).await?;
         // Only etcd's API promises that a stale read sees the client's last write.
         if command.starts_history() {
             self.last_write_index.fetch_max(written.log_id.index, Ordering::AcqRel);

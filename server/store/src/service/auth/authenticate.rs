@@ -60,10 +60,20 @@ impl Service {
 
     /// With authentication disabled, invalid credentials are ignored: a proxy may forward its own.
     pub(super) async fn authenticate(&mut self, credentials: Credentials) -> Result<Option<Arc<Caller>>> {
-        let (name, password) = match credentials {
-            Credentials::Token(text) => return self.by_token(&text).await,
-            Credentials::Password { name, password } => (name, password),
+        let caller = match &credentials {
+            Credentials::Token(text) => self.by_token(text).await?,
+            Credentials::Password { name, password } => self.by_password(name, password).await?,
         };
+        if caller.is_none() {
+            self.context.unverified_user = match credentials {
+                Credentials::Token(text) => AuthToken::parse(&text).map(|token| token.name.into()),
+                Credentials::Password { name, .. } => Some(name.into()),
+            };
+        }
+        Ok(caller)
+    }
+
+    async fn by_password(&mut self, name: &str, password: &str) -> Result<Option<Arc<Caller>>> {
         let Ok(mut view) = self.node.read(Consistency::Stale).await else { return Ok(self.ignore_credentials(false)) };
         if !is_auth_enabled(&view)? {
             let newest = self.auth_view().await?;
@@ -72,8 +82,8 @@ impl Service {
             }
             view = newest.view;
         }
-        match self.verify_password(&name, &password, view).await {
-            Ok(VerifiedUser { user, .. }) => Ok(Some(user_caller(&name, Proof::Password(user.password_revision)))),
+        match self.verify_password(name, password, view).await {
+            Ok(VerifiedUser { user, .. }) => Ok(Some(user_caller(name, Proof::Password(user.password_revision)))),
             Err(Error::Service(ServiceError::AuthNotEnabled)) => Ok(None),
             Err(error) => Err(error),
         }

@@ -92,6 +92,8 @@ pub(super) struct CallerContext {
     origin: ClientOrigin,
     /// Whether credentials were ignored based on a state that no leader had confirmed.
     is_unconfirmed: bool,
+    /// The user whose credentials were ignored, because authentication is disabled.
+    unverified_user: Option<Arc<str>>,
     /// Whether the caller is the program that embeds the store: it has the node's authority, but is a client.
     is_application: bool,
 }
@@ -99,6 +101,10 @@ pub(super) struct CallerContext {
 impl CallerContext {
     pub(super) fn user(&self) -> Option<&str> {
         self.caller.as_ref()?.name()
+    }
+
+    pub(super) fn unverified_user(&self) -> Option<&str> {
+        self.unverified_user.as_deref()
     }
 
     pub(super) fn memory(&self) -> Option<&MemoryAccount> {

@@ -177,7 +177,7 @@ impl Service {
         let view = self.node.read(read).await?;
         let txn = txn.clone();
         let store = self.clone();
-        let record_key = idempotency.key(self.caller());
+        let record_key = self.idempotency_record_key(idempotency).await?;
         let size = txn.size();
         let measure = move |view: &View, state: &dyn StateRef, _: Reserve<'_>| {
             // The state machine reports a missing permission.
@@ -221,7 +221,7 @@ impl Service {
         let view = self.view(read).await?;
         let store = self.clone();
         let request = txn.clone();
-        let record_key = idempotency.key(self.caller());
+        let record_key = self.idempotency_record_key(idempotency).await?;
         let size = request.size();
         let measure = move |view: &View, state: &dyn StateRef| -> Result<Work> {
             store.permissions(view)?.txn(state, &request)?;

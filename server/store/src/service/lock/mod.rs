@@ -72,7 +72,7 @@ pub(crate) enum LockOutcome {
 impl Service {
     /// Waits for a lock. If the caller stops waiting, its entry is removed.
     pub(crate) async fn lock(&self, request: LockRequest, idempotency: &Idempotency) -> Result<LockOutcome> {
-        let request_id = idempotency.request_id(self.caller());
+        let request_id = idempotency.request_id(self.idempotency_record_key(idempotency).await?);
         if request_id.is_some() {
             // A no-op that fails if the idempotency key belongs to another request. The queue decides what a retry
             // gets: a cached response would promise a lock that may be lost by now.
