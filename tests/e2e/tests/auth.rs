@@ -236,6 +236,12 @@ fn a_node_that_has_lost_its_volume_does_not_reset_the_password() {
     cluster.nodes[2].kill();
     fs::remove_dir_all(&cluster.nodes[2].data_dir).expect("it can be removed");
     assert!(send(&cluster, 0, &basic(FIRST), "DELETE /cluster/nodes/n3", "").status < 300);
+    // Without a quorum, its first start ends before it has joined.
+    cluster.nodes[1].kill();
+    start(&mut cluster, 2, SECOND, &["--reset-root-password"]);
+    eventually("the new node runs", DEADLINE, || http::get(cluster.nodes[2].api_port, "/livez"));
+    cluster.nodes[2].kill();
+    start(&mut cluster, 1, FIRST, &[]);
     start(&mut cluster, 2, SECOND, &["--reset-root-password"]);
     cluster.nodes[2].wait_ready();
     assert_eq!(send(&cluster, 2, &basic(FIRST), "GET /kv/a", "").status, 200);

@@ -46,6 +46,7 @@ fn usage_errors() {
     let directory = TestDir::new("bad-usage");
     for (args, parts) in [
         (&["--colour", "red"][..], &["--colour"][..]),
+        (&["--store", "memory", "--reset-root-password"], &["--store memory", "another node"]),
         (&["-peer-ur", "x"], &["--peer-ur", "--peer-url"]),
         (&["serve"], &["serve"]),
         (&["--name"], &["--name", "value"]),

@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::path::PathBuf;
 
 use clap::Args;
+use quorate::Storage;
 use quorate_store::inside::RootPassword;
 
 use crate::config::{ConfigError, ConfigResult};
@@ -28,7 +29,12 @@ pub(crate) struct UserArgs {
 }
 
 impl UserArgs {
-    pub(crate) fn root_password(&self) -> ConfigResult<Option<RootPassword>> {
+    pub(crate) fn root_password(&self, storage: &Storage) -> ConfigResult<Option<RootPassword>> {
+        if self.reset_root_password && matches!(storage, Storage::Memory) {
+            let why = "--reset-root-password needs a data directory: a node with --store memory would repeat the reset \
+                       at every start. Use another node, or add one that has a directory";
+            return Err(ConfigError::Usage(why.to_owned()));
+        }
         let Some(path) = &self.root_password_file else {
             let lacks = "--reset-root-password needs --root-password-file, with the new password";
             return if self.reset_root_password { Err(ConfigError::Usage(lacks.to_owned())) } else { Ok(None) };

@@ -232,6 +232,7 @@ impl CommonArgs {
             list if list.is_empty() => node.peer_advertise.iter().map(|own| (node.name.clone(), own.clone())).collect(),
             list => list,
         };
+        let root_password = self.users.root_password(&node.storage)?;
         Ok(ServerConfig {
             name: node.name,
             storage: node.storage,
@@ -239,7 +240,7 @@ impl CommonArgs {
             api_advertise: self.advertise_client_url.into_iter().collect(),
             metrics_listen: self.metrics_addr.into_iter().map(|address| Url { address, is_tls: None }).collect(),
             security,
-            root_password: self.users.root_password()?,
+            root_password,
             audit_log: self.users.audit_log,
             allowed_hosts,
             peer_listen: node.peer_listen,

@@ -96,9 +96,11 @@ impl Bound {
             let machine = Arc::new(CountingKv::default());
             // Otherwise a stranger could join before authentication is enabled.
             self.settings.node.requires_credential = self.settings.root_password.is_some();
-            let reset = RootReset::decide(&mut self.settings, self.etcd_locks.is_some())?;
+            let mut reset = RootReset::decide(&mut self.settings, self.etcd_locks.is_some())?;
             let node = Node::start(self.settings.node.clone(), machine.clone()).await?;
             self.start_guard = None;
+            // A new node may be restarted before it has joined, and then no longer looks new.
+            RootReset::finish(reset.take_if(|reset| !reset.is_due)).await;
             log_archive(&node);
             if self.settings.has_etcd_marker {
                 member_directory::mark(&self.settings.node.storage).await;

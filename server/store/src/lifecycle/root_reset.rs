@@ -18,6 +18,8 @@ const FILE_NAME: &str = "root-reset";
 /// A start with the flag, of a node that has a data directory.
 pub(super) struct RootReset {
     marker: PathBuf,
+    /// Whether this start resets the password.
+    pub(super) is_due: bool,
 }
 
 impl RootReset {
@@ -42,12 +44,12 @@ impl RootReset {
                  reset the password, start the node once without the flag, and then with it"
             );
         }
-        Ok(Some(Self { marker }))
+        Ok(Some(Self { marker, is_due: root.resets }))
     }
 
     /// Records that the flag is spent, if the node was started with it.
     pub(super) async fn finish(reset: Option<Self>) {
-        let Some(Self { marker }) = reset else { return };
+        let Some(Self { marker, .. }) = reset else { return };
         let path = marker.clone();
         let written = tokio::task::spawn_blocking(move || replace_file(&RealDisk, &path, &[])).await;
         if let Err(error) = written.map_err(io::Error::other).flatten() {
