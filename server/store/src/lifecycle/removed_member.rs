@@ -54,6 +54,9 @@ pub(super) fn stow(dir: &Path) -> io::Result<()> {
         // The next start acts on the replacement.
         Some(_) => return Ok(()),
     }
+    if dir.join("store").is_symlink() {
+        return Err(io::Error::other("store is a link, and deleting member/ would not delete its target"));
+    }
     let member = File::open(dir.join(MEMBER))?;
     if let Err(TryLockError::WouldBlock) = member.try_lock() {
         // The process that is starting will learn of the removal, too.
@@ -92,7 +95,12 @@ fn delete_locked(dir: &Path) -> io::Result<()> {
     discard_data_on(&DynDisk::new(RealDisk), dir)?;
     for name in RealDisk.list(dir)?.iter().filter(|name| is_member_file(name)) {
         let path = dir.join(name);
-        if path.is_dir() { fs::remove_dir(path)? } else { fs::remove_file(path)? }
+        // A link to the store's own volume stays for the next member.
+        if !path.is_dir() {
+            fs::remove_file(path)?;
+        } else if !path.is_symlink() {
+            fs::remove_dir(path)?;
+        }
     }
     tracing::info!("this member was removed and its member/ was deleted, so its data in {} is deleted", dir.display());
     remove_disposable(dir)
@@ -171,6 +179,19 @@ mod tests {
         let _starting = StartGuard::new(dir.path());
         stow(dir.path()).unwrap();
         assert_eq!(RealDisk.list(dir.path()).unwrap(), RUNNING);
+    }
+
+    #[test]
+    fn a_linked_store_is_not_moved_but_emptied() {
+        let dir = stopped_member();
+        let volume = TempDir::new().unwrap();
+        fs::write(volume.path().join("keys"), "").unwrap();
+        std::os::unix::fs::symlink(volume.path(), dir.path().join("store")).unwrap();
+        assert!(stow(dir.path()).is_err());
+        fs::remove_dir_all(dir.path().join(MEMBER)).unwrap();
+        delete(dir.path()).unwrap();
+        assert_eq!(RealDisk.list(dir.path()).unwrap(), ["notes", "store"]);
+        assert!(RealDisk.list(volume.path()).unwrap().is_empty());
     }
 
     #[test]
