@@ -60,7 +60,7 @@ impl Write for AuditSink {
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
         let (path, written) = match self {
             Self::Stdout => (Path::new("-"), io::stdout().write_all(lines).and_then(|()| io::stdout().flush())),
-            Self::File(path) => (path.as_path(), append_to(path).and_then(|mut file| file.write_all(lines))),
+            Self::File(path) => (path.as_path(), append_durably(path, lines)),
         };
         if let Err(error) = written {
             tracing::error!(path = %path.display(), %error, "lines of the audit log were lost");
@@ -71,6 +71,13 @@ impl Write for AuditSink {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+fn append_durably(path: &Path, lines: &[u8]) -> io::Result<()> {
+    let mut file = append_to(path)?;
+    file.write_all(lines)?;
+    // A pipe or a device cannot be synced.
+    if file.metadata()?.is_file() { file.sync_data() } else { Ok(()) }
 }
 
 fn append_to(path: &Path) -> io::Result<File> {
