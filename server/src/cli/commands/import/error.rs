@@ -33,6 +33,8 @@ pub(crate) enum ImportError {
     Credentials(String),
     #[error("{0} rejected the request: {1}; set --from to a voting member of a healthy cluster")]
     Rejected(Address, String),
+    #[error("{0} lacks a method of etcd's API: {1}; set --from to the client address of an etcd")]
+    Unsupported(Address, String),
     #[error("the source has compacted the revision that was being read; stop its clients, and try again")]
     Compacted,
     #[error("a response of the source is too large: {0}")]

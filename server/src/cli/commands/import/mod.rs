@@ -110,7 +110,7 @@ impl ImportCmd {
                 (state, ImportReport { contents: summary, has_history: self.keep_revisions, ..ImportReport::default() })
             }
             Err(why) => {
-                let requires_auth = !self.allow_open && (why == NoSnapshot::Denied || source.has_auth().await);
+                let requires_auth = !self.allow_open && (why == NoSnapshot::Denied || source.has_auth().await?);
                 let (state, report) = read(&source, at, revisions, requires_auth, &scratch).await?;
                 (state, ImportReport { no_snapshot: Some(why.reason()), ..report })
             }

@@ -102,10 +102,7 @@ impl EtcdSource {
                 Err(status) if len == 0 && status.message().ends_with("permission denied") => {
                     return Ok(Err(NoSnapshot::Denied));
                 }
-                // Emulations of etcd use either form.
-                Err(status) if status.code() == Code::Unimplemented || status.message().ends_with("not supported") => {
-                    return Ok(Err(NoSnapshot::Unsupported));
-                }
+                Err(status) if is_unsupported(&status) => return Ok(Err(NoSnapshot::Unsupported)),
                 Err(status) => return Err(self.explain(&status)),
             };
             file.write_at(len, &blob).map_err(ImportError::Scratch)?;
@@ -117,13 +114,15 @@ impl EtcdSource {
 
     /// Whether the source has authentication enabled. A client with a certificate has no token, so it must ask;
     /// emulations of etcd lack that method.
-    pub(super) async fn has_auth(&self) -> bool {
+    pub(super) async fn has_auth(&self) -> Result<bool, ImportError> {
         if self.metadata.lock().await.contains_key("token") {
-            return true;
+            return Ok(true);
         }
         match self.call("/etcdserverpb.Auth/AuthStatus", ()).await {
-            Ok(AuthStatusResponse { enabled, .. }) => enabled,
-            Err(error) => matches!(error, ImportError::Forbidden(_) | ImportError::Unauthenticated(..)),
+            Ok(AuthStatusResponse { enabled, .. }) => Ok(enabled),
+            Err(ImportError::Forbidden(_) | ImportError::Unauthenticated(..)) => Ok(true),
+            Err(ImportError::Unsupported(..)) => Ok(false),
+            Err(error) => Err(error),
         }
     }
 
@@ -185,12 +184,18 @@ impl EtcdSource {
             (_, Some(why)) if why == "user name is empty" || why.starts_with("authentication failed") => {
                 ImportError::Unauthenticated(address, why.to_owned())
             }
+            _ if is_unsupported(status) => ImportError::Unsupported(address, text),
             (_, Some(_)) => ImportError::Rejected(address, text),
             // The message size limit of this client, or of the server.
             (Code::OutOfRange | Code::ResourceExhausted, None) => ImportError::TooLarge(text),
             (_, None) => ImportError::NoResponse(address, text),
         }
     }
+}
+
+/// Emulations of etcd use either form.
+fn is_unsupported(status: &Status) -> bool {
+    status.code() == Code::Unimplemented || status.message().ends_with("not supported")
 }
 
 // Unlike their twins in `api::etcd::messages`, these have no `Debug`, so secrets cannot be logged.
