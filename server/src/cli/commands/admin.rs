@@ -142,14 +142,19 @@ pub(super) fn path_segment(name: &str) -> String {
 
 /// The list of the first node that has one: a node that waits to join has none.
 async fn list(api: &Endpoints, output: OutputFormat) -> CmdResult<String> {
-    let mut first_error = None;
-    for node in api.reachable().await {
-        match list_of(&node, output).await {
-            Err(error) if !error.is_auth_failure() => first_error = first_error.or(Some(error)),
+    // The other nodes are probed only if necessary: each that hangs costs a timeout.
+    let first = api.first_reachable().await;
+    let first_error = match list_of(&first, output).await {
+        Err(error) if !error.is_auth_failure() => error,
+        listed => return listed,
+    };
+    for node in api.reachable().await.iter().filter(|node| node.address() != first.address()) {
+        match list_of(node, output).await {
+            Err(error) if !error.is_auth_failure() => {}
             listed => return listed,
         }
     }
-    Err(first_error.expect("there is an address"))
+    Err(first_error)
 }
 
 async fn list_of(node: &Endpoint, output: OutputFormat) -> CmdResult<String> {
