@@ -159,9 +159,10 @@ impl Invocation {
         let words: Vec<_> = args.iter().map(|arg| normalize_flag(arg.clone()).to_string_lossy().into_owned()).collect();
         let dialect = dialect_of(&args);
         let flags = || dialect.map_or_else(Cli::command, dialect::flags);
+        let is_restore = subcommand_of(&args) == Some("restore");
         let invocation =
             Self::parse_args(args).map_err(|error| environment::annotate_error(&flags(), error, &words))?;
-        if matches!(invocation, Self::Serve(_) | Self::Restore { .. }) {
+        if is_restore || matches!(invocation, Self::Serve(_)) {
             environment::check_spelling(&Cli::command(), &set_variables(), &known_variables(), &words)?;
         }
         Ok(invocation)
