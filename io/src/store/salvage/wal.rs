@@ -14,13 +14,14 @@ use quorate_core::log::format::{
     BATCH_HEADER_BYTES, BLOCK_BYTES, BatchHeader, BatchKind, HeaderError, SEGMENT_BYTES_MAX, batch_body,
     decode_batch_header, decode_segment_header, encode_batch, parse_segment_name, segment_name,
 };
+use quorate_core::log::mark::{self, StoredMark};
 use quorate_core::log::record::{self, Record, RecordError};
 use quorate_core::log::writer::RecordLocation;
 use quorate_core::{Entry, LogId, Payload, identity};
 
 use super::sectors::TolerantFile;
+use crate::disk::reread::read_decoded;
 use crate::platform::DynDisk;
-use crate::raft::log_store::read_mark;
 use crate::store::{Result, StoreError};
 
 /// What is readable of a node's WAL.
@@ -135,7 +136,8 @@ impl SalvagedWal {
 
     /// Whether the mark shows that a batch after the last valid one was durable.
     fn ends_below_mark(&self, uuid: u128) -> bool {
-        let Ok(Some(Ok(stored))) = read_mark(&self.disk, &self.dir) else { return false };
+        let path = self.dir.join(mark::FILE_NAME);
+        let Ok(Ok(stored)) = read_decoded(&self.disk, &path, StoredMark::decode) else { return false };
         let last = self.previous.map(|batch| batch.sequence);
         stored.mark.uuid == uuid && Some(stored.mark.sequence) > last
     }
