@@ -79,6 +79,20 @@ impl Endpoints {
         self.0[0].clone()
     }
 
+    /// The first node that is ready, or else [`first_reachable`](Self::first_reachable). A node that waits to join
+    /// responds, but knows neither members nor data.
+    pub(crate) async fn first_ready(&self) -> Endpoint {
+        let mut reachable = None;
+        for address in self.0.iter().filter(|_| self.0.len() > 1) {
+            match send(address, &RestRequest::get("/readyz").anonymous(), PROBE_TIMEOUT).await {
+                Ok(response) if response.is_success() => return address.clone(),
+                Ok(_) => reachable = reachable.or(Some(address)),
+                Err(_) => {}
+            }
+        }
+        reachable.unwrap_or(&self.0[0]).clone()
+    }
+
     /// All addresses that respond, or else all addresses.
     pub(crate) async fn reachable(&self) -> Vec<Endpoint> {
         let mut reached = Vec::new();

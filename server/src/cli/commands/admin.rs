@@ -140,24 +140,8 @@ pub(super) fn path_segment(name: &str) -> String {
     percent::encode(name.as_bytes()).replace('/', "%2F")
 }
 
-/// The list of the first node that has one: a node that waits to join has none.
 async fn list(api: &Endpoints, output: OutputFormat) -> CmdResult<String> {
-    // The other nodes are probed only if necessary: each that hangs costs a timeout.
-    let first = api.first_reachable().await;
-    let first_error = match list_of(&first, output).await {
-        Err(error) if !error.is_auth_failure() => error,
-        listed => return listed,
-    };
-    for node in api.reachable().await.iter().filter(|node| node.address() != first.address()) {
-        match list_of(node, output).await {
-            Err(error) if !error.is_auth_failure() => {}
-            listed => return listed,
-        }
-    }
-    Err(first_error)
-}
-
-async fn list_of(node: &Endpoint, output: OutputFormat) -> CmdResult<String> {
+    let node = &api.first_ready().await;
     let json = send(node, Method::GET, "/cluster/nodes", None).await?;
     let members: NodesResponse = serde_json::from_slice(&json).map_err(|why| AdminError::bad_response(node, why))?;
     if members.nodes.is_empty() {
@@ -173,7 +157,7 @@ async fn list_of(node: &Endpoint, output: OutputFormat) -> CmdResult<String> {
 
 /// Sends a membership or leadership change.
 async fn change(api: &Endpoints, method: Method, target: &str, body: Option<Value>) -> CmdResult<ChangedMember> {
-    let node = api.first_reachable().await;
+    let node = api.first_ready().await;
     let json = send(&node, method, target, body).await?;
     serde_json::from_slice(&json).map_err(|why| AdminError::bad_response(&node, why))
 }

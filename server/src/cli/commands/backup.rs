@@ -92,7 +92,7 @@ impl BackupSource {
     }
 
     pub(super) async fn save(&self, to: &Path) -> BackupResult<Report> {
-        let api = &self.api.first_reachable().await;
+        let api = &self.api.first_ready().await;
         let failed = file_error(to);
         if to == Path::new("-") {
             if io::stdout().is_terminal() {

@@ -62,5 +62,6 @@ fn no_command_takes_a_node_without_data_for_an_empty_store() {
 
     let both = sh.with(&format!("export QUORATE_API={api},$QUORATE_API"));
     assert_eq!(both.ok("quorate member list -o raw"), "n1");
-    both.ok("quorate auth status && quorate slow && quorate clients");
+    both.ok("quorate auth status && quorate slow && quorate clients && quorate backup taken");
+    both.fails("quorate member remove nobody", 1, "nobody");
 }
