@@ -2,11 +2,13 @@
 
 use std::fs::File;
 use std::io::{self, Write};
+use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use quorate_store::inside::{AuditEvent, Auditor};
+use rustix::fs::{Stat, fstat};
 use serde::Serialize;
 
 use crate::escape::json_line;
@@ -29,12 +31,9 @@ impl AuditLog {
     /// `-` is stdout.
     pub(crate) fn open(path: &Path) -> Result<Self, String> {
         let on_lost = |lost| tracing::error!(lost, "lines of the audit log were lost: it could not be written in time");
-        if path == Path::new("-") {
-            return Ok(Self(Lines::start(AuditSink::Stdout, on_lost)));
-        }
-        append_to(path)
+        let sink = AuditSink::open(path)
             .map_err(|error| format!("--audit-log {path:?}: {error}; name a file that this user may write, or -"))?;
-        Ok(Self(Lines::start(AuditSink::File(path.to_owned()), on_lost)))
+        Ok(Self(Lines::start(sink, on_lost)))
     }
 }
 
@@ -50,20 +49,39 @@ impl Auditor for AuditLog {
 }
 
 /// Where the lines go. A failed write is reported in the main log.
-enum AuditSink {
-    Stdout,
-    /// The file is reopened for each write, so that it can be rotated at any time.
-    File(PathBuf),
+struct AuditSink {
+    path: PathBuf,
+    /// `None` for an ordinary file, which is reopened for each write, so that it can be rotated at any time.
+    stream: Option<Box<dyn Write + Send>>,
+}
+
+impl AuditSink {
+    fn open(path: &Path) -> io::Result<Self> {
+        let with = |stream| Ok(Self { path: path.to_owned(), stream });
+        if path == Path::new("-") {
+            return with(Some(Box::new(io::stdout())));
+        }
+        let file = append_to(path)?;
+        if !file.metadata()?.is_file() {
+            // The reader of a pipe would end when it is closed.
+            with(Some(Box::new(file)))
+        } else if is_same_file(&file, io::stderr())? {
+            // The main log has its own offset in that file, and would overwrite the lines.
+            with(Some(Box::new(io::stderr())))
+        } else {
+            with(None)
+        }
+    }
 }
 
 impl Write for AuditSink {
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
-        let (path, written) = match self {
-            Self::Stdout => (Path::new("-"), io::stdout().write_all(lines).and_then(|()| io::stdout().flush())),
-            Self::File(path) => (path.as_path(), append_durably(path, lines)),
+        let written = match &mut self.stream {
+            Some(stream) => stream.write_all(lines).and_then(|()| stream.flush()),
+            None => append_durably(&self.path, lines),
         };
         if let Err(error) = written {
-            tracing::error!(path = %path.display(), %error, "lines of the audit log were lost");
+            tracing::error!(path = %self.path.display(), %error, "lines of the audit log were lost");
         }
         Ok(lines.len())
     }
@@ -76,8 +94,12 @@ impl Write for AuditSink {
 fn append_durably(path: &Path, lines: &[u8]) -> io::Result<()> {
     let mut file = append_to(path)?;
     file.write_all(lines)?;
-    // A pipe or a device cannot be synced.
-    if file.metadata()?.is_file() { file.sync_data() } else { Ok(()) }
+    file.sync_data()
+}
+
+fn is_same_file(a: impl AsFd, b: impl AsFd) -> io::Result<bool> {
+    let id = |stat: Stat| (stat.st_dev, stat.st_ino);
+    Ok(id(fstat(a)?) == id(fstat(b)?))
 }
 
 fn append_to(path: &Path) -> io::Result<File> {

@@ -289,6 +289,28 @@ fn lines_that_standard_output_does_not_take_are_reported_as_lost() {
 }
 
 #[test]
+fn audit_lines_reach_a_named_pipe_and_the_file_of_the_main_log() {
+    for script in [
+        r#"mkfifo pipe; cat pipe > lines & exec "$0" "$@" --audit-log pipe"#,
+        r#"exec "$0" "$@" --audit-log /dev/stderr 2> lines"#,
+    ] {
+        let mut cluster = Cluster::new("audit-stream", 1);
+        let mut command = Command::new("sh");
+        command.current_dir(cluster.directory().path()).args(["-c", script]).arg(quorate().get_program());
+        cluster.add_flags(&mut command, 0);
+        cluster.nodes[0].start(command);
+        for role in ["first", "second"] {
+            assert_eq!(send(&cluster, 0, "", "POST /auth/roles", &json!({ "name": role }).to_string()).status, 201);
+        }
+        assert!(cluster.nodes[0].stop(Signal::TERM).success());
+        eventually(script, DEADLINE, || {
+            let lines = fs::read_to_string(file(&cluster, "lines")).expect("the shell has created it");
+            if lines.matches(r#""action":"role add""#).count() == 2 { Ok(()) } else { Err(lines) }
+        });
+    }
+}
+
+#[test]
 fn node_that_missed_auth_enable_leaks_no_peer_data_to_anonymous_clients() {
     let mut cluster = Cluster::started("missed-login", 3);
     cluster.nodes[2].kill();
