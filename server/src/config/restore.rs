@@ -61,7 +61,7 @@ impl RestoreOptions {
         } else if is_archive && self.keep_revisions {
             "--keep-revisions needs an etcd snapshot, not an archive"
         } else if !is_archive && self.allow_open {
-            "--allow-open needs the URL of an archive: a backup file has authentication as its cluster had it"
+            "--allow-open needs the URL of an archive: a backup file is restored with the authentication that it has"
         } else if !is_archive && needs_archive {
             "a backup file has only one state; --to-revision, --to-time, --to-file, --timeline and --ignore-digests \
              need the URL of an archive, such as file:///mnt/backups"
