@@ -1,7 +1,8 @@
 //! A write with an `Idempotency-Key` takes effect once, and its retries get the first response.
 //!
 //! The attempts under each key are compared, and reduced to the calls that can have been executed. The other rules see
-//! only those, so a second effect has no author. Each user has separate keys.
+//! only those, so a second effect has no author. Each user has separate keys, but a retry also finds its first attempt
+//! after authentication was enabled or disabled.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,6 +35,8 @@ struct Attempt {
     call: Call,
     /// Whose key it may be; `None` is a client without a credential.
     users: BTreeSet<Option<&'static str>>,
+    /// The user that its credential names, even if the node ignores that.
+    named_user: Option<&'static str>,
 }
 
 /// A renewal ignores the key, because its response promises a TTL from now on.
@@ -53,7 +56,8 @@ pub(super) fn merge_attempts(run: &Run<'_>, coverage: &mut Coverage) -> Result<V
             (_, request) if matches!(request.semantics(), Semantics::Compound { .. }) => calls.push(call.clone()),
             (Some(key), request) if honours_key(request) && !is_too_early(run, call) => {
                 let users = auth::identities(run, call).iter().map(|caller| caller.user()).collect();
-                by_key.entry(key).or_default().push(Attempt { call: call.clone(), users });
+                let named_user = auth::named_user(run, call);
+                by_key.entry(key).or_default().push(Attempt { call: call.clone(), users, named_user });
             }
             (Some(_), request) if honours_key(request) => {}
             _ if call.is_replayed => return Err(call.violates(SAME_RESPONSE, "it is not an idempotent write")),
@@ -110,6 +114,9 @@ fn merge(mut attempts: Vec<Attempt>, kept_bytes: usize, coverage: &mut Coverage)
             let property = if first.call.request == attempt.call.request { IDEMPOTENT } else { ONE_REQUEST };
             return Err(attempt.contradicts(property, first));
         }
+        if let Some(first) = firsts[..index].iter().find(|it| it.is_recorded() && attempt.resends(it)) {
+            return Err(attempt.contradicts(IDEMPOTENT, first));
+        }
         coverage.add(SHARED, firsts[..index].iter().any(Attempt::is_recorded).into());
     }
     for retry in &retries {
@@ -152,9 +159,8 @@ fn check_retry(
     if let Some(first) = firsts.iter().find(|it| it.is_recorded() && it.has_user_of(retry) && !explains(it)) {
         return Err(retry.contradicts(if fits(first) { SAME_RESPONSE } else { ONE_REQUEST }, first));
     }
-    let is_possible = |it: &Attempt| {
-        it.may_be_recorded() && it.call.sent_ns <= call.completed_ns && !it.users.is_disjoint(&retry.users)
-    };
+    let is_possible =
+        |it: &Attempt| it.may_be_recorded() && it.call.sent_ns <= call.completed_ns && retry.may_find_record_of(it);
     if firsts.iter().any(|it| is_possible(it) && explains(it)) {
         return Ok(());
     }
@@ -167,10 +173,20 @@ fn check_retry(
     if !matches!(call.outcome, Outcome::Rejected(Rejection::ResponseDropped { .. })) {
         // If a later attempt has left the record, the first one may have been applied as another user.
         let others = &first.users - &retry.users;
-        let as_other_user = (candidates.next().is_some() && !others.is_empty())
-            .then(|| Attempt { call: first.call.clone(), users: others });
+        let as_other_user = (candidates.next().is_some() && !others.is_empty()).then(|| Attempt {
+            call: first.call.clone(),
+            users: others,
+            named_user: first.named_user,
+        });
         let Call { operation, sent_ns, node_index, .. } = first.call;
-        *first = Attempt { call: Call { operation, sent_ns, node_index, ..call.clone() }, users: retry.users.clone() };
+        let mut resolved = Call { operation, sent_ns, node_index, ..call.clone() };
+        if first.users.is_disjoint(&retry.users) {
+            // Authentication was switched between the attempts.
+            resolved.credential = first.call.credential.clone();
+        } else {
+            first.users = retry.users.clone();
+        }
+        first.call = resolved;
         firsts.extend(as_other_user);
     }
     Ok(())
@@ -227,6 +243,21 @@ impl Attempt {
         self.users.len() == 1 && self.users == other.users
     }
 
+    /// Whether this retry may have met the other's record. Only a replay may be from the scope that a client had before
+    /// authentication was enabled or disabled.
+    fn may_find_record_of(&self, first: &Self) -> bool {
+        let former_user = |user: &Option<_>| if user.is_some() { None } else { self.named_user };
+        !first.users.is_disjoint(&self.users)
+            || (self.call.is_replayed && self.users.iter().any(|user| first.users.contains(&former_user(user))))
+    }
+
+    /// Whether it repeats a completed attempt with the same credential, as whoever the node took that for.
+    fn resends(&self, first: &Self) -> bool {
+        first.call.completed_ns <= self.call.sent_ns
+            && self.call.request == first.call.request
+            && self.call.credential == first.call.credential
+    }
+
     fn is_copy_of(&self, other: &Self) -> bool {
         self.has_user_of(other)
             && self.call.request == other.call.request
@@ -247,7 +278,7 @@ mod tests {
     #[test]
     fn an_attempt_may_apply_as_another_user_only_if_a_later_one_left_the_record() {
         let call = TestRun::new().call(put("a", "1")).clone();
-        let attempt = |users: &[_], call| Attempt { call, users: users.iter().copied().collect() };
+        let attempt = |users: &[_], call| Attempt { call, users: users.iter().copied().collect(), named_user: None };
         let unknown = |users: &[_]| attempt(users, Call { outcome: Outcome::Unknown, ..call.clone() });
         let may_be_applied = |mut attempts: Vec<_>| {
             attempts.push(attempt(&[Some("ann")], Call { is_replayed: true, ..call.clone() }));
@@ -257,6 +288,26 @@ mod tests {
         assert_eq!(may_be_applied(vec![unknown(&[None, Some("ann")]), unknown(&[Some("ann")])]), 2);
         assert_eq!(may_be_applied(vec![unknown(&[None, Some("ann")])]), 1);
         assert_eq!(may_be_applied(vec![unknown(&[Some("ann")]), unknown(&[Some("ann")])]), 1);
+    }
+
+    #[test]
+    fn a_retry_is_replayed_across_a_switch_of_authentication_but_not_to_another_user() {
+        let call = TestRun::new().call(put("a", "1")).clone();
+        let violated = |first, (user, named_user), is_replayed| {
+            let retry = Call { sent_ns: call.completed_ns + 1, is_replayed, ..call.clone() };
+            let attempts = vec![
+                Attempt { call: call.clone(), users: BTreeSet::from([first]), named_user: first },
+                Attempt { call: retry, users: BTreeSet::from([user]), named_user },
+            ];
+            merge(attempts, 64 << 10, &mut Coverage::default()).is_err()
+        };
+        let ann = Some("ann");
+        let bob = Some("bob");
+        assert!(!violated(None, (ann, ann), true));
+        assert!(!violated(ann, (None, ann), true));
+        assert!(violated(None, (ann, ann), false));
+        assert!(violated(ann, (None, bob), true));
+        assert!(violated(ann, (bob, bob), true));
     }
 
     #[test]

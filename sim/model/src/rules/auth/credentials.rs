@@ -51,6 +51,15 @@ pub(crate) fn identities(run: &Run<'_>, call: &Call) -> Vec<Caller> {
     callers
 }
 
+/// The user that the credential of a call names, whether or not it is valid.
+pub(crate) fn named_user(run: &Run<'_>, call: &Call) -> Option<&'static str> {
+    match &call.credential {
+        Credential::None => None,
+        Credential::Password(login) => Some(login.user),
+        Credential::Token(token) => issue(run, token).map(|(_, login)| login.user),
+    }
+}
+
 /// A token is valid at every node for the TTL, in cluster time, and then at each node that sees it that often.
 pub(super) fn expiry(run: &Run<'_>, call: &Call) -> Expiry {
     let Credential::Token(token) = &call.credential else { return Expiry::NotYet };

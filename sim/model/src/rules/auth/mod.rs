@@ -10,8 +10,8 @@ mod tests;
 
 use quorate_check::history::Violation;
 
-pub(super) use self::credentials::identities;
 use self::credentials::{Expiry, expiry, local_window};
+pub(super) use self::credentials::{identities, named_user};
 use super::Run;
 use crate::api::auth::{AuthRequest, Change, Credential, Login, ROOT};
 use crate::api::kv::KvRequest;
