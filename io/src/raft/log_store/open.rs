@@ -46,14 +46,6 @@ pub enum OpenError {
         /// Why the file is invalid.
         error: IdentityError,
     },
-    /// A newer version wrote the mark of the log. Nothing was changed.
-    #[error("{}: {error}", path.display())]
-    Mark {
-        /// The file.
-        path: PathBuf,
-        /// Why the file cannot be used.
-        error: HeaderError,
-    },
     /// An I/O error.
     #[error("{}: {error}", path.display())]
     Io {
@@ -61,6 +53,14 @@ pub enum OpenError {
         path: PathBuf,
         /// The operating system's error.
         error: io::Error,
+    },
+    /// A newer version wrote the mark of the log. Nothing was changed.
+    #[error("{}: {error}", path.display())]
+    Mark {
+        /// The file.
+        path: PathBuf,
+        /// Why the file cannot be used.
+        error: HeaderError,
     },
 }
 
